@@ -6,11 +6,16 @@ from xml.etree.ElementTree import Element, SubElement, tostring
 
 
 class Case(NamedTuple):
-    """One test case. ``result`` is failure, error, skipped, or "" for a pass."""
+    """One test case. ``result`` is failure, error, skipped, or "" for a pass.
+
+    ``details`` are lines that follow the ``text`` of a result. ``output`` has lines that even a pass shows.
+    """
 
     name: str
     result: str
     text: str
+    details: Sequence[str] = ()
+    output: Sequence[str] = ()
 
 
 def suite(name: str, seconds: float, cases: Sequence[Case]) -> bytes:
@@ -21,8 +26,10 @@ def suite(name: str, seconds: float, cases: Sequence[Case]) -> bytes:
     for case in cases:
         element = SubElement(root, "testcase", classname=printable(name), name=printable(case.name))
         if case.result:
-            text = printable(case.text)
-            SubElement(element, case.result, message=text[:200]).text = text
+            outcome = SubElement(element, case.result, message=printable(case.text)[:200])
+            outcome.text = printable("\n".join([case.text, *case.details]))
+        if case.output:
+            SubElement(element, "system-out").text = printable("\n".join(case.output))
     encoded: bytes = tostring(root, encoding="utf-8", xml_declaration=True)
     return encoded
 

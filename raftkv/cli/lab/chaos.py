@@ -3,7 +3,6 @@
 import argparse
 import asyncio
 import json
-import shutil
 import signal
 import sys
 from collections.abc import Coroutine, Iterator, Sequence
@@ -27,6 +26,7 @@ from raftkv.lab.chaos.interface import UNFINISHED
 from raftkv.lab.chaos.recheck import check_again
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report import wording
+from raftkv.lab.chaos.report.report import junit
 from raftkv.lab.chaos.report.report_data import repeat_command
 from raftkv.lab.chaos.report.run_dir import (
     DIAGRAM,
@@ -41,17 +41,10 @@ from raftkv.lab.checkers.values import escape_surrogates
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.workloads.port import Finding
-from raftkv.lab.workloads.record import operation_text
 from raftkv.platform import console
 from raftkv.platform.network import loop_factory
 from raftkv.platform.signals import on_stop
 from raftkv.text.values import counted
-
-MAX_FINDING_CHARS = 2000
-"""The text of a finding is truncated to this many characters."""
-
-MAX_REFUSED = 3
-"""Operations that are printed of those that could not be linearized. The report has the others."""
 
 T = TypeVar("T")
 
@@ -113,17 +106,23 @@ def run(arguments: argparse.Namespace) -> int:
     """Run one workload under faults, ``--test-count`` times or until it fails."""
     check_junit_path(arguments.junit)
     verdicts = []
+
+    def report(record: Record, out: Path, progress: Progress) -> None:
+        """Report a run that has ended or was interrupted. ``--junit`` keeps the worst of the runs."""
+        progress.clear()
+        verdicts.append(record.verdict)
+        _print_run(record, out, as_json=arguments.json)
+        if arguments.junit and record.verdict is matrix.worst(verdicts):
+            Path(arguments.junit).write_bytes(junit(record))
+
     for number in range(arguments.test_count):
         out = new_run_directory() if arguments.out is None else Path(arguments.out)
         out = out / f"run-{number + 1}" if arguments.out and arguments.test_count > 1 else out
         options = run_options(arguments, out)._replace(seed=arguments.seed + number)
-        on_interrupt = partial(_print_if_failed, out=out, as_json=arguments.json)
         with _RunsProgress(arguments.test_count, options.seconds, finished=number) as progress:
+            on_interrupt = partial(report, out=out, progress=progress)
             record = run_with_cleanup(execute(options, progress.show_state, on_interrupt))
-        _print_run(record, out, as_json=arguments.json)
-        if arguments.junit:
-            shutil.copyfile(out / "junit.xml", arguments.junit)
-        verdicts.append(record.verdict)
+            report(record, out, progress)
         if record.verdict in (RunVerdict.FAILED, RunVerdict.ERROR):
             break
     return EXITS[matrix.worst(verdicts)]
@@ -159,12 +158,8 @@ def _print_run(record: Record, out: Path, *, as_json: bool) -> None:
     print_verdict(escape_surrogates("\n".join(verdict_lines(record, out))))
 
 
-def _print_if_failed(record: Record, out: Path, *, as_json: bool) -> None:
-    if record.verdict is RunVerdict.FAILED:
-        _print_run(record, out, as_json=as_json)
-
-
 def _as_object(record: Record, out: Path) -> dict[str, Any]:
+    has_failed = record.verdict is RunVerdict.FAILED  # a recheck may have withdrawn the recorded failure
     return {
         "verdict": record.verdict.value,
         "folder": str(out),
@@ -172,6 +167,9 @@ def _as_object(record: Record, out: Path) -> dict[str, Any]:
         "reasons": record.reasons,
         "figures": record.figures,
         "findings": [finding_object(one) for one in record.findings],
+        "broken_rule": record.facts.get("broken_rule") if has_failed else None,
+        "story": record.facts.get("story", []) if has_failed else [],
+        "notes": list(wording.notes(record)),
     }
 
 
@@ -313,12 +311,6 @@ def verdict_lines(record: Record, directory: Path) -> Iterator[str]:
 
 
 def _finding_lines(finding: Finding, record: Record) -> Iterator[str]:
-    verdict = finding.verdict
-    yield f"  {wording.check_title(finding.model)}: invalid: {verdict.reason[:MAX_FINDING_CHARS]}"
-    if sentence := wording.check_sentence(finding.model, record):
-        yield f"    the check: {sentence}"
-    for operation in verdict.refused[:MAX_REFUSED]:
-        yield f"    could not be placed: {operation_text(operation)[:MAX_FINDING_CHARS]}"
-    for anomaly in verdict.anomalies:
-        if anomaly.text != verdict.reason:
-            yield f"    {anomaly.name}: {anomaly.text[:MAX_FINDING_CHARS]}"
+    reason = finding.verdict.reason[: wording.MAX_FINDING_CHARS]
+    yield f"  {wording.check_title(finding.model)}: invalid: {reason}"
+    yield from (f"    {line}" for line in wording.evidence_lines(finding, record))

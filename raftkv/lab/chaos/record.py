@@ -161,3 +161,5 @@ class Record:
     error: str = ""
     report: Report | None = None
     """The check of the history of a user's system, kept for the report's picture."""
+    stalled_kinds: Sequence[str] = ()
+    """The kinds of request for which a run with ``--node`` gave up waiting, kept for the story."""

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from raftkv.lab import partitions
 from raftkv.lab.chaos.clients.traffic import IDLE_SECONDS, Work
 from raftkv.lab.chaos.errors import NotApplicable
-from raftkv.lab.chaos.interface import Effect
+from raftkv.lab.chaos.interface import BETWEEN_SIDES, Effect
 from raftkv.lab.chaos.nemesis.sequence import REQUEST_SECONDS, FaultSequence, Stalled
 from raftkv.lab.chaos.nemesis.steps import Purpose, Step
 from raftkv.lab.chaos.systems.maelstrom.network import MAX_COPY_BYTES, MessageNetwork
@@ -181,7 +181,7 @@ class MessageSequence(FaultSequence):
             self._separate(waiting)
 
         def admit_both(_: str = "") -> None:
-            detail = f"{' | '.join(rivals)}, and both reach the others"
+            detail = f"{BETWEEN_SIDES.join(rivals)}, and both reach the others"
             self._cut(partitions.between(rivals[:1], rivals[1:]), rivals, detail)
 
         kills = restarts_voters and "kill" in self._groups
@@ -261,7 +261,7 @@ class MessageSequence(FaultSequence):
             for side in sides
             for link in partitions.between(side, [node for node in self._system.nodes if node not in side])
         ]
-        detail = " | ".join([*map(", ".join, sides), "the others"])
+        detail = BETWEEN_SIDES.join([*map(", ".join, sides), "the others"])
         self._cut(links, [node for side in sides for node in side], detail)
 
     def _deliver_again(self, messages: Sequence[Message]) -> None:

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from raftkv.lab import partitions
 from raftkv.lab.chaos.errors import NotApplicable
-from raftkv.lab.chaos.interface import Begun, Effect, System
+from raftkv.lab.chaos.interface import BETWEEN_SIDES, Begun, Effect, System
 from raftkv.lab.chaos.nemesis.links import Blocked
 from raftkv.lab.chaos.proxy.link import LinkId
 
@@ -38,7 +38,9 @@ def halves(random: Random, nodes: Sequence[str], leader: str) -> Cut:
     shuffled = random.sample(nodes, len(nodes))
     half = len(nodes) // 2
     small, large = shuffled[:half], shuffled[half:]
-    return Cut(partitions.between(small, large), tuple(small), f"{', '.join(small)} | {', '.join(large)}")
+    return Cut(
+        partitions.between(small, large), tuple(small), f"{', '.join(small)}{BETWEEN_SIDES}{', '.join(large)}"
+    )
 
 
 def deaf(random: Random, nodes: Sequence[str], leader: str) -> Cut:
@@ -60,7 +62,7 @@ def bridge(random: Random, nodes: Sequence[str], leader: str) -> Cut:
     """
     middle = random.choice([node for node in nodes if node != leader])
     left, right = partitions.bridge_sides(middle, random.sample(nodes, len(nodes)))
-    detail = f"{', '.join(left)} | {', '.join(right)}, and {middle} reaches both"
+    detail = f"{', '.join(left)}{BETWEEN_SIDES}{', '.join(right)}, and {middle} reaches both"
     return Cut(partitions.between(left, right), tuple(left), detail)
 
 
@@ -74,7 +76,7 @@ def ring(random: Random, nodes: Sequence[str], leader: str) -> Cut:
 
 def _alone(target: str, nodes: Sequence[str]) -> Cut:
     others = [node for node in nodes if node != target]
-    return Cut(partitions.isolate(target, nodes), (target,), f"{target} | {', '.join(others)}")
+    return Cut(partitions.isolate(target, nodes), (target,), f"{target}{BETWEEN_SIDES}{', '.join(others)}")
 
 
 def _leader_or_any(random: Random, nodes: Sequence[str], leader: str) -> str:

@@ -18,7 +18,7 @@ from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS
 from raftkv.lab.chaos.clients.traffic import IDLE_SECONDS, Traffic, Work
 from raftkv.lab.chaos.errors import NotApplicable
 from raftkv.lab.chaos.fault_log import FaultLog
-from raftkv.lab.chaos.interface import System
+from raftkv.lab.chaos.interface import BETWEEN_SIDES, System
 from raftkv.lab.chaos.nemesis import targets
 from raftkv.lab.chaos.nemesis.catalogue import ELECTION_SECONDS
 from raftkv.lab.chaos.nemesis.processes import Kill
@@ -319,7 +319,7 @@ class FaultSequence:
 
     def _cut_off(self, minority: Sequence[str], kind: str = "partition-step") -> None:
         self._minority = minority
-        detail = f"{', '.join(minority)} | {', '.join(self._majority)}"
+        detail = ", ".join(minority) + BETWEEN_SIDES + ", ".join(self._majority)
         self._cut(partitions.between(minority, self._majority), minority, detail, kind)
 
     def _cut(

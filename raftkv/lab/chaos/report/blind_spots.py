@@ -5,8 +5,11 @@ from collections.abc import Iterator
 from raftkv.lab.chaos.checks.coverage import idle_groups
 from raftkv.lab.chaos.interface import FaultRecord
 from raftkv.lab.chaos.record import Record
+from raftkv.lab.chaos.systems.maelstrom.history import ECHO
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.platform import console
+
+SEQUENCES = "the sequences of faults that find most bugs in elections"
 
 LEADER_CUTS = ("partition-leader", "partition-idle-leader")
 
@@ -26,11 +29,46 @@ def blind_spots(record: Record) -> Iterator[str]:
     if not idle_groups(facts):
         yield from _no_failover(record)
         yield from _missed_steps(record)
-        if obstacle := facts.get("sequences_off"):
-            yield f"not tested: {obstacle} turns off the sequences of faults that find most bugs in elections"
+        yield from _no_sequence(record)
+    yield from _no_restart(record)
     if core := facts.get("core"):
         command = command_hint(console.join(["sim", "run", "--core", str(core)]))
         yield f"the simulator searches a core much more deeply: {command}"
+
+
+def _no_sequence(record: Record) -> Iterator[str]:
+    """Yield a line if a run with faults got through no step of a sequence."""
+    facts = record.facts
+    if obstacle := facts.get("sequences_off"):
+        yield f"not tested: {obstacle} turns off {SEQUENCES}"
+        return
+    steps = facts.get("steps")  # older recordings lack them
+    if steps is None or not facts.get("kinds") or any(one["is_complete"] or one["missed"] for one in steps):
+        return
+    if steps:
+        reason = "ran out of time in their first step"
+    elif facts.get("reached"):  # a sequence was tried
+        reason = "never began, because no leader served their reads in time"
+    elif facts["nodes"] < 3:
+        reason = "need three nodes"
+    elif any(group == "partition" for _kind, group in facts["kinds"]):
+        reason = "need a shorter election_seconds"
+    else:
+        reason = "need partitions between the nodes"
+    yield f"not tested: {SEQUENCES} {reason}"
+
+
+def _no_restart(record: Record) -> Iterator[str]:
+    """Yield a line if a run with ``--node`` restarted no node. There, ``--faults all`` leaves out kills."""
+    facts = record.facts
+    is_scripted = "kinds" not in facts
+    if "node" not in facts or is_scripted or facts["workload"] == ECHO:
+        return
+    if not any(group == "kill" for _kind, group in facts["kinds"]):
+        faults = "kill" if facts["faults"] == "none" else f"{facts['faults']},kill"
+        yield f"not tested: restarts; if the node saves its state in NODE_DATA_DIR, give --faults {faults}"
+    elif not any(one.group == "kill" and one.effects for one in record.faults):
+        yield "not tested: restarts, because no kill fitted into the run; raise --time"
 
 
 def _no_failover(record: Record) -> Iterator[str]:

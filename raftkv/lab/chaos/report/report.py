@@ -7,12 +7,14 @@ from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.report.page import render
 from raftkv.lab.chaos.report.report_data import document, summary
 from raftkv.lab.chaos.report.run_dir import HISTORY, fault_object, finding_object
+from raftkv.lab.chaos.report.wording import evidence_lines, notes, rule_lines, story_lines
 from raftkv.lab.checkers.formats.sources import read_text
 from raftkv.lab.checkers.picture.page import evidence
 from raftkv.lab.checkers.picture.svg import tag
 from raftkv.lab.checkers.registry import MODELS, NOTHING, report_text
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.junit import Case, suite
+from raftkv.lab.workloads.port import Finding
 
 PAGE, SUMMARY, JUNIT = "report.html", "report.json", "junit.xml"
 
@@ -44,15 +46,24 @@ def junit(record: Record) -> bytes:
     """
     facts = record.facts
     name = f"chaos {facts['workload']} on {facts['system']} under {facts['faults']}"
-    cases = [Case(one.model, _RESULTS[one.verdict.validity], one.verdict.reason) for one in record.findings]
+    cases = [_case(finding, record) for finding in record.findings]
     if record.error:
         coverage = "error"
     elif record.reasons:
         coverage = "skipped"
     else:
         coverage = ""
-    cases.append(Case("enough happened", coverage, record.error or "\n".join(record.reasons)))
+    text = record.error or "\n".join(record.reasons)
+    cases.append(Case("enough happened", coverage, text, output=list(notes(record))))
     return suite(name, facts["time"], cases)
+
+
+def _case(finding: Finding, record: Record) -> Case:
+    """Return the case of one check. A failure has the run's broken rule and its story."""
+    verdict, details = finding.verdict, []
+    if verdict.validity is Validity.INVALID:
+        details = [*rule_lines(record), *story_lines(record), *evidence_lines(finding, record)]
+    return Case(finding.model, _RESULTS[verdict.validity], verdict.reason, details)
 
 
 def _history_picture(directory: Path, record: Record) -> str:

@@ -7,7 +7,7 @@ from itertools import groupby
 from operator import attrgetter
 from typing import NamedTuple
 
-from raftkv.lab.chaos.interface import UNFINISHED, FaultRecord
+from raftkv.lab.chaos.interface import BETWEEN_SIDES, UNFINISHED, FaultRecord
 from raftkv.lab.chaos.record import LeaderChange, Record
 from raftkv.lab.chaos.report.symptom import Symptom, symptom_of
 from raftkv.text.values import counted
@@ -16,7 +16,7 @@ MAX_LINES, LAST_LINES, MAX_RARE_LINES = 11, 2, 3
 """Lines of events in all, those kept from the end, and those kept for restarts and repeated messages."""
 
 MAX_STEPS = 4
-"""Steps that are explained. Further ones are only named."""
+"""Steps that are named. Further ones are only counted."""
 
 MAX_LINE_CHARS = 100
 """Events of the same tenth of a second share a line up to this length."""
@@ -129,7 +129,7 @@ def _replaces(later: FaultRecord, earlier: FaultRecord) -> bool:
 
 def _cut_text(cut: FaultRecord, faults: Sequence[FaultRecord]) -> str:
     """Put a cut such as ``n1 | n2, n3`` into words, with the nodes that return from the one before."""
-    first, *other_sides = cut.detail.split(" | ")
+    first, *other_sides = cut.detail.split(BETWEEN_SIDES)
     if len(other_sides) > 1:
         text = f"the network splits into {cut.detail}"
     elif other_sides:
@@ -184,15 +184,14 @@ def _abridged(lines: Sequence[_Line]) -> Iterator[str]:
 
 
 def _steps(record: Record, symptom: Symptom) -> Iterator[str]:
-    """Yield a line for each step that ran during the story. Any of them may have done the harm."""
+    """Yield a line with the steps during the story. It omits what they test: each finds other bugs too."""
     steps = [
         one
         for one in record.facts.get("steps", ())
         if one["begun"] <= symptom.end and one["ended"] >= symptom.begin
     ]
-    names = list(dict.fromkeys(step["name"] for step in steps))
-    for name in names[:MAX_STEPS]:
-        step = next(one for one in steps if one["name"] == name)
-        yield f'the step "{name}", from {step["begun"]:.1f} s, tests {step["tests"]}'
-    if further := names[MAX_STEPS:]:
-        yield f"later steps: {', '.join(further)}"
+    names = [f'"{step["name"]}" from {step["begun"]:.1f} s' for step in steps[:MAX_STEPS]]
+    if further := steps[MAX_STEPS:]:
+        names.append(f"and {len(further)} more")
+    if names:
+        yield f"the harness's steps in that time (their names are no diagnosis): {', '.join(names)}"

@@ -1,7 +1,6 @@
 """The symptom of a failure: the requests around a wrong answer about a register, or a stall."""
 
 import json
-import re
 from collections.abc import Sequence
 from math import inf
 from typing import Any, NamedTuple
@@ -41,15 +40,14 @@ def symptom_of(record: Record) -> Symptom | None:
     invalid = {one.model: one.verdict for one in record.findings if one.verdict.validity is Validity.INVALID}
     if CasRegister.name in invalid:
         return _wrong_answer(record, invalid[CasRegister.name])
-    for model, verdict in invalid.items():
-        if model in STALLS or (model == "protocol" and re.match(r"\S+ hangs:", verdict.reason)):
-            return _stall(record, verdict.reason)
+    if record.stalled_kinds or not invalid.keys().isdisjoint(STALLS):
+        return _stall(record)
     return None
 
 
-def _stall(record: Record, reason: str) -> Symptom | None:
-    only_kind = re.match(r"no (\w+) was acknowledged", reason)  # the other kinds may go on succeeding
-    kind = only_kind[1] if only_kind else ""
+def _stall(record: Record) -> Symptom | None:
+    # If only one kind of request has stalled, the others may go on succeeding.
+    kind = record.stalled_kinds[0] if len(record.stalled_kinds) == 1 else ""
     requests = [one for one in record.operations if one.words.startswith(kind)]
     last = max((one for one in requests if one.outcome == "ok"), key=_end, default=None)
     if last is None:

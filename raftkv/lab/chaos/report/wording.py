@@ -1,4 +1,4 @@
-"""The sentences that the terminal and the report page share."""
+"""The sentences that the terminal and the reports share."""
 
 from collections.abc import Iterable, Iterator
 
@@ -13,6 +13,13 @@ from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.registry import MODELS
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.workloads.port import Finding
+from raftkv.lab.workloads.record import operation_text
+
+MAX_FINDING_CHARS = 2000
+"""The text of a finding is truncated to this many characters."""
+
+MAX_REFUSED = 3
+"""Operations that are printed of those that could not be linearized. The report page has the others."""
 
 _CHECKS = {
     "witnesses": ("replica agreement", "all nodes should report the same changes for each revision"),
@@ -64,6 +71,18 @@ def check_sentence(name: str, record: Record) -> str:
         return describe_check(name, record.facts.get("consistency") or STRICT)
     _, requirement = _CHECKS.get(name, (name, ""))
     return requirement
+
+
+def evidence_lines(finding: Finding, record: Record) -> Iterator[str]:
+    """Yield what a failed check requires, and the operations and anomalies that it has found."""
+    verdict = finding.verdict
+    if sentence := check_sentence(finding.model, record):
+        yield f"the check: {sentence}"
+    for operation in verdict.refused[:MAX_REFUSED]:
+        yield f"could not be placed: {operation_text(operation)[:MAX_FINDING_CHARS]}"
+    for anomaly in verdict.anomalies:
+        if anomaly.text != verdict.reason:
+            yield f"{anomaly.name}: {anomaly.text[:MAX_FINDING_CHARS]}"
 
 
 def first_violation(findings: Iterable[Finding]) -> tuple[Finding, tuple[Operation, ...]] | None:

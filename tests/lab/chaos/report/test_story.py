@@ -1,13 +1,16 @@
 """The story and the evidence of a failed run, and the blind spots of a passed one, in virtual time."""
 
+import asyncio
 import json
 import re
 from functools import partial
 from types import SimpleNamespace
+from xml.etree import ElementTree
 
 import pytest
 
 from raftkv.cli.lab.chaos import verdict_lines
+from raftkv.cli.main import main
 from raftkv.lab.chaos.checks.verdict import violation
 from raftkv.lab.chaos.clients.calls import Call, check_registers
 from raftkv.lab.chaos.recheck import check_again
@@ -52,11 +55,34 @@ def test_figure_8_is_told_in_order_in_the_summary_the_report_and_a_recheck(run, 
     ]
     assert re.search(".*".join(parts), " ".join(told)), told
     assert len(told) <= 14
+    assert "§" not in " ".join(told)  # only a broken rule cites the paper
     on_page = [f"  {line}" for line in page_data(tmp_path / "report.html")["story"]]
     assert on_page[0].startswith("  broken rule (paper §5.4.2)")
     assert on_page[-1].endswith(told[-1])
     for one in (record, check_again(tmp_path)):
         assert list(verdict_lines(one, tmp_path))[1 : len(on_page) + 1] == on_page
+
+
+def test_json_and_junit_have_the_rule_the_story_and_the_notes(run, tmp_path, capsys):
+    record = run("longest-log-wins", writes_files=True)
+    rule, told = record.facts["broken_rule"], record.facts["story"]
+    suite = ElementTree.parse(tmp_path / "junit.xml")
+    failure = suite.find("testcase/failure")
+    assert failure.get("message") == record.findings[0].verdict.reason
+    assert all(line in failure.text for line in [rule["statement"], *rule["evidence"], *told])
+    assert main(["chaos", "check", "--json", str(tmp_path)]) == 1
+    (found,) = json.loads(capsys.readouterr().out)
+    assert (found["broken_rule"], found["story"]) == (rule, told)
+    assert found["notes"] == suite.find("testcase/system-out").text.splitlines() == list(notes(record))
+
+
+def test_a_stall_of_writes_is_told_although_reads_go_on(run):
+    def stops_writing(body, sign):
+        is_refused = body["type"] == "write_ok" and asyncio.get_running_loop().time() > 2
+        return body | ({"type": "error", "code": 13} if is_refused else {})
+
+    record = run(translate=stops_writing, faults="none", seconds=3, timeout=2)
+    assert "the last write succeeds" in " ".join(record.facts["story"])
 
 
 def test_a_bounded_diagram_has_the_write_the_wrong_answer_and_the_roles(run, tmp_path, monkeypatch):
@@ -172,7 +198,33 @@ def test_the_evidence_keeps_its_bound_and_any_stderr(monkeypatch):
 
 
 def test_a_run_that_reaches_everything_names_no_blind_spot(run):
-    assert list(blind_spots(run(**PARTITIONS))) == []
+    assert list(blind_spots(run(**PARTITIONS | {"faults": "partition,kill"}))) == []
+
+
+@pytest.mark.parametrize(("faults", "advice"), [("all", "all,kill"), ("none", "kill")])
+def test_a_pass_says_that_no_node_was_restarted(faults, advice, run):
+    line = list(notes(run(faults=faults, seconds=3, rate=10)))[-1]
+    assert line.startswith("not tested: restarts")
+    assert line.endswith(f"--faults {advice}")
+
+
+def refuses_at_first(body, sign):
+    is_refused = (
+        body["type"] in ("read_ok", "write_ok", "error") and 1 < asyncio.get_running_loop().time() < 9
+    )
+    return body | ({"type": "error", "code": 13} if is_refused else {})
+
+
+@pytest.mark.parametrize(
+    ("flags", "reason"),
+    [
+        ({"translate": refuses_at_first}, "never began"),
+        ({"nodes": 2}, "need three nodes"),
+        ({"election": 5}, "in their first step"),
+    ],
+)
+def test_a_run_says_why_no_step_was_completed(flags, reason, run):
+    assert reason in " ".join(notes(run(**PARTITIONS | {"seconds": 10} | flags)))
 
 
 def test_a_pass_says_that_the_majority_never_served(run):
@@ -193,7 +245,7 @@ def test_a_pass_says_that_steps_need_distinct_types(run):
             return body
         return body | ({"type": "raft", "rpc": body["type"]} if sign > 0 else {"type": body["rpc"]})
 
-    (line,) = blind_spots(run(translate=one_type, **PARTITIONS))
+    line, _restarts = blind_spots(run(translate=one_type, **PARTITIONS))
     assert 'its own "type"' in line
 
 

@@ -53,6 +53,7 @@ class NodeClients(KeyedClients[NodeCall]):
         self._kinds = REQUIRED_KINDS.get(workload, ("txn",))
         self._latencies = deque([REPLY_SECONDS], maxlen=9)  # of the last successful requests
         self._checked_messages = 0
+        self._stalled_kinds: Sequence[str] = ()
 
     async def call(self, worker: int, node: str, request: Body, seconds: float = REPLY_SECONDS) -> NodeCall:
         """Send a request once, and wait up to ``seconds`` for its reply. ``worker`` is 1 or higher."""
@@ -147,6 +148,7 @@ class NodeClients(KeyedClients[NodeCall]):
         async with self.working(max(self.count, len(network.nodes)), network.nodes):
             while silent := [node for node, lines in before.items() if node.lines == lines]:
                 if network.clock() > deadline:
+                    self._stalled_kinds = self._kinds
                     # This records a violation, which cancels the run and so ends this loop.
                     silent[0].fail(f"hangs: it got requests, but printed nothing for {network.timeout:g} s")
                 await asyncio.sleep(POLL_SECONDS)
@@ -155,6 +157,7 @@ class NodeClients(KeyedClients[NodeCall]):
 
     def conclude(self, record: Record) -> None:
         super().conclude(record)
+        record.stalled_kinds = self._stalled_kinds
         counts = self.network.counts
         record.facts["messages"] = {
             "between_nodes": counts["node"],
@@ -194,6 +197,7 @@ class NodeClients(KeyedClients[NodeCall]):
             if counted > most_counted:
                 most_counted, deadline = counted, clock() + self.network.timeout
             if clock() > deadline:
+                self._stalled_kinds = missing
                 raise self.stalled(" or ".join(missing), situation, calls)
             await asyncio.sleep(POLL_SECONDS)
 

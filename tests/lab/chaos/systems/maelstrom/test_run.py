@@ -6,6 +6,8 @@ import shlex
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import AsyncMock
+from xml.etree import ElementTree
 
 import pytest
 
@@ -15,12 +17,14 @@ from raftkv.lab.chaos.errors import ChaosViolation
 from raftkv.lab.chaos.nemesis.catalogue import kinds_for
 from raftkv.lab.chaos.proxy.link import Impairment
 from raftkv.lab.chaos.recheck import check_again
+from raftkv.lab.chaos.record import RunVerdict
 from raftkv.lab.chaos.systems.maelstrom import node
 from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.run import watched
 from raftkv.lab.cluster.processes import command_line, wait_until
 from tests.classroom.project import figure2_node
 from tests.lab.chaos.counted import end_runs_on_a_count
+from tests.lab.chaos.records import a_record
 from tests.lab.chaos.systems.maelstrom import echo_node
 from tests.lab.chaos.systems.maelstrom.runs import page_data, python
 
@@ -101,6 +105,7 @@ def test_unreplicated_nodes_fail_with_a_diagram_and_fail_again_when_rechecked(tm
     [
         ("print('hello', flush=True)", ["n1 printed invalid JSON", "line 2 of its stdout: hello"]),
         ("1 / 0", ["n1 exited with status 1", "ZeroDivisionError"]),
+        (r"import sys; sys.exit('panic: ' + 'nil map' + '\n\tmain.go:7' * 30)", ["panic: nil map"]),
         ("import os; os.kill(os.getpid(), 9)", ["n1 was killed by signal 9"]),
         ("send('lin-kv', type='read')", ["n1 called Maelstrom's lin-kv service", "no built-in services"]),
         ("send('n7')", ['n1 printed a message whose "dest" is neither', '"dest": "n7"']),
@@ -125,6 +130,27 @@ def test_an_interrupted_run_prints_its_violation(tmp_path):
         harness.terminate()
         output, _ = harness.communicate()
     assert (harness.returncode, "n1 echoed a different payload" in output) == (130, True), output
+
+
+@pytest.mark.parametrize("flags", [[], ["--json"]], ids=str)
+def test_an_interrupted_run_names_its_directory_and_is_an_error_in_junit(flags, tmp_path):
+    out, junit = tmp_path / "run", tmp_path / "ci.xml"
+    words = ["chaos", "run", "--node", echo(), "-w", "echo", "--faults", "none", "--nodes", "1", *flags]
+    command = [sys.executable, "-m", "raftkv", *words, "--time", "600s", "--out", out, "--junit", junit]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as harness:
+        next(line for line in harness.stderr if "run: " in line)
+        harness.terminate()
+        output, _ = harness.communicate()
+    assert (harness.returncode, str(out) in output) == (130, True), output
+    assert ElementTree.parse(junit).find("testcase/error").text == "interrupted"
+
+
+def test_a_later_pass_does_not_replace_an_inconclusive_run_in_junit(tmp_path, capsys, monkeypatch):
+    inconclusive, passed = a_record(), a_record()
+    inconclusive.reasons, passed.verdict = ["too few"], RunVerdict.PASSED
+    monkeypatch.setattr("raftkv.cli.lab.chaos.execute", AsyncMock(side_effect=[inconclusive, passed]))
+    code, _ = chaos(capsys, tmp_path, echo(), "--test-count", "2", "--junit", str(tmp_path / "ci.xml"))
+    assert (code, ElementTree.parse(tmp_path / "ci.xml").getroot().get("skipped")) == (7, "1")
 
 
 def test_a_node_that_never_answers_init_is_named(tmp_path, capsys):
