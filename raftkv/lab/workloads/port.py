@@ -181,8 +181,8 @@ def left_nothing(error: RaftKvError) -> bool:
 
     Most errors can come after the key was written, including those that are definite for other requests.
     """
-    # Over the network, only the text shows that a waiter's key was deleted. The client may wrap that error.
-    has_expired = SESSION_EXPIRED in (str(error), str(error.__cause__))
+    # Over the network, only the text shows that a waiter's key was deleted. The client appends to it.
+    has_expired = str(error).startswith(SESSION_EXPIRED)
     return isinstance(error, NotSent | outcome.Unreachable) or no_lease(error) or has_expired
 
 

@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from raftkv.lab.chaos.checks.coverage import idle_groups
 from raftkv.lab.chaos.interface import FaultRecord
 from raftkv.lab.chaos.record import Record
-from raftkv.lab.chaos.systems.maelstrom.history import ECHO
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.platform import console
 
@@ -62,7 +61,7 @@ def _no_restart(record: Record) -> Iterator[str]:
     """Yield a line if a run with ``--node`` restarted no node. There, ``--faults all`` leaves out kills."""
     facts = record.facts
     is_scripted = "kinds" not in facts
-    if "node" not in facts or is_scripted or facts["workload"] == ECHO:
+    if "node" not in facts or is_scripted or facts["workload"] == "echo":
         return
     if not any(group == "kill" for _kind, group in facts["kinds"]):
         faults = "kill" if facts["faults"] == "none" else f"{facts['faults']},kill"

@@ -174,10 +174,10 @@ class Reader:
 def _respelled(body: Body) -> Body:
     """Return a message with the tutorial's names for its type and its terms. No other name is guessed."""
     kind = str(body.get("type"))
-    body = _with_term(body) | {"type": _OTHER_SPELLINGS.get(kind, kind)}
+    respelled: Body = _with_term(body) | {"type": _OTHER_SPELLINGS.get(kind, kind)}
     if isinstance(body.get("entries"), list):
-        body["entries"] = [_with_term(entry) for entry in body["entries"]]
-    return body
+        respelled["entries"] = [_with_term(entry) for entry in body["entries"]]
+    return respelled
 
 
 def _with_term(value: Any) -> Any:
