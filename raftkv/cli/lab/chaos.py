@@ -5,7 +5,8 @@ import asyncio
 import json
 import signal
 import sys
-from collections.abc import Coroutine, Iterator, Sequence
+import threading
+from collections.abc import Callable, Coroutine, Iterator, Sequence
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -40,6 +41,7 @@ from raftkv.lab.chaos.run import Progress as RunState
 from raftkv.lab.checkers.values import escape_surrogates
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.cluster.errors import command_hint
+from raftkv.lab.junit import Case, suite
 from raftkv.lab.workloads.port import Finding
 from raftkv.platform import console
 from raftkv.platform.network import loop_factory
@@ -56,10 +58,11 @@ EXITS = {
 }
 
 
-def run_with_cleanup(work: Coroutine[Any, Any, T]) -> T:
+def run_with_cleanup(work: Coroutine[Any, Any, T], on_signal: Callable[[], None] = lambda: None) -> T:
     """Run a coroutine, and cancel it on SIGINT or SIGTERM so that it can clean up.
 
-    A second signal does not wait for the cleanup. Raises KeyboardInterrupt in both cases.
+    A second signal does not wait for the cleanup. Raises KeyboardInterrupt in both cases. A signal during the
+    coroutine's last step is too late to cancel it, and shows only as a call of ``on_signal``.
     """
 
     async def main() -> T:
@@ -71,6 +74,7 @@ def run_with_cleanup(work: Coroutine[Any, Any, T]) -> T:
             if signalled.is_set():
                 raise KeyboardInterrupt
             signalled.set()
+            on_signal()
             print_stderr("stopping ...")
             task.cancel()
 
@@ -105,7 +109,21 @@ def _ignore_handshake_errors(loop: asyncio.AbstractEventLoop, context: dict[str,
 def run(arguments: argparse.Namespace) -> int:
     """Run one workload under faults, ``--test-count`` times or until it fails."""
     check_junit_path(arguments.junit)
-    verdicts = []
+    verdicts: list[RunVerdict] = []
+    try:
+        _run_seeds(arguments, verdicts)
+    except KeyboardInterrupt:
+        # Before the first run or between two, no record tells of the interruption.
+        if arguments.junit and not {RunVerdict.FAILED, RunVerdict.ERROR} & set(verdicts):
+            text = f"interrupted after {len(verdicts)} of {counted(arguments.test_count, 'run')}"
+            Path(arguments.junit).write_bytes(suite("chaos", 0, [Case("all runs ended", "error", text)]))
+        raise
+    return EXITS[matrix.worst(verdicts)]
+
+
+def _run_seeds(arguments: argparse.Namespace, verdicts: list[RunVerdict]) -> None:
+    """Run and report one seed after another, and append each verdict to ``verdicts``."""
+    signalled = threading.Event()
 
     def report(record: Record, out: Path, progress: Progress) -> None:
         """Report a run that has ended or was interrupted. ``--junit`` keeps the worst of the runs."""
@@ -116,16 +134,17 @@ def run(arguments: argparse.Namespace) -> int:
             Path(arguments.junit).write_bytes(junit(record))
 
     for number in range(arguments.test_count):
+        if signalled.is_set():
+            raise KeyboardInterrupt
         out = new_run_directory() if arguments.out is None else Path(arguments.out)
         out = out / f"run-{number + 1}" if arguments.out and arguments.test_count > 1 else out
         options = run_options(arguments, out)._replace(seed=arguments.seed + number)
         with _RunsProgress(arguments.test_count, options.seconds, finished=number) as progress:
             on_interrupt = partial(report, out=out, progress=progress)
-            record = run_with_cleanup(execute(options, progress.show_state, on_interrupt))
+            record = run_with_cleanup(execute(options, progress.show_state, on_interrupt), signalled.set)
             report(record, out, progress)
         if record.verdict in (RunVerdict.FAILED, RunVerdict.ERROR):
             break
-    return EXITS[matrix.worst(verdicts)]
 
 
 def check_junit_path(path: str | None) -> None:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from raftkv.lab.chaos.checks.coverage import idle_groups
+from raftkv.lab.chaos.checks.coverage import KILLS_ALL, idle_groups
 from raftkv.lab.chaos.interface import FaultRecord
 from raftkv.lab.chaos.record import Record
 from raftkv.lab.cluster.errors import command_hint
@@ -68,6 +68,16 @@ def _no_restart(record: Record) -> Iterator[str]:
         yield f"not tested: restarts; if the node saves its state in NODE_DATA_DIR, give --faults {faults}"
     elif not any(one.group == "kill" and one.effects for one in record.faults):
         yield "not tested: restarts, because no kill fitted into the run; raise --time"
+    elif not _has_killed_all_after_a_write(record):
+        yield "not tested: whether a write survives a restart of all nodes; raise --time"
+
+
+def _has_killed_all_after_a_write(record: Record) -> bool:
+    last_kill = max(
+        (one.begun for one in record.faults if one.kind == KILLS_ALL and one.effects), default=0.0
+    )
+    writes = (one for one in record.operations if one.outcome == "ok" and not one.words.startswith("read"))
+    return any(one.returned is not None and one.returned < last_kill for one in writes)
 
 
 def _no_failover(record: Record) -> Iterator[str]:

@@ -159,7 +159,8 @@ def notes(record: Record) -> Iterator[str]:
         levels = describe_levels(anomalies, record.facts.get("undecided") or ())
         yield from (f"the history {text}" for text in levels)
     yield from record.facts.get("notes", ())
-    if idle := idle_groups(record.facts):
+    idle = idle_groups(record.facts)
+    if idle and not record.error:  # a run that was cut short may have ended before the first message
         yield f"{' and '.join(idle)} faults could have no effect: there was no message between nodes to cut"
     fired = record.figures.get("fired", {})
     tried = {fault.kind for fault in record.faults if fault.group not in idle}

@@ -270,3 +270,10 @@ def test_a_core_that_passes_is_sent_to_the_simulator():
     record = a_record()
     record.facts["core"] = "mine.py:Mine"
     assert list(notes(record))[-1].endswith("sim run --core mine.py:Mine")
+
+
+def test_a_kill_of_all_nodes_before_the_first_write_does_not_test_their_disks(run):
+    record = run(faults="kill", seconds=20, rate=10)
+    assert not any("restart" in line for line in blind_spots(record))
+    record.faults = [one._replace(begun=0.0) if one.kind == "kill-all" else one for one in record.faults]
+    assert any("restart of all nodes" in line for line in blind_spots(record))

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import shlex
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -143,6 +144,21 @@ def test_an_interrupted_run_names_its_directory_and_is_an_error_in_junit(flags, 
         output, _ = harness.communicate()
     assert (harness.returncode, str(out) in output) == (130, True), output
     assert ElementTree.parse(junit).find("testcase/error").text == "interrupted"
+
+
+def test_a_signal_as_one_run_ends_stops_the_others_and_is_an_error_in_junit(tmp_path, capsys, monkeypatch):
+    seeds = []
+
+    async def execute(options, *_):
+        seeds.append(options.seed)
+        signal.raise_signal(signal.SIGTERM)
+        return a_record()
+
+    monkeypatch.setattr("raftkv.cli.lab.chaos.execute", execute)
+    code, _ = chaos(capsys, tmp_path, echo(), "--test-count", "3", "--junit", str(tmp_path / "ci.xml"))
+    assert (code, len(seeds)) == (130, 1)
+    error = ElementTree.parse(tmp_path / "ci.xml").find("testcase/error")
+    assert error.text == "interrupted after 1 of 3 runs"
 
 
 def test_a_later_pass_does_not_replace_an_inconclusive_run_in_junit(tmp_path, capsys, monkeypatch):
