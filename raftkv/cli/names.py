@@ -17,10 +17,10 @@ def split_names(words: Sequence[str]) -> list[str]:
     return [name.strip() for word in words for name in word.rstrip(",").split(",")]
 
 
-def named_members(cluster: LocalCluster, words: Sequence[str], *, takes_leader: bool = True) -> list[str]:
+def named_members(cluster: LocalCluster, words: Sequence[str]) -> list[str]:
     """Return the full name of each member that the words name, once. Raises UnknownMember and NoLeader."""
     names = split_names(words)
-    if takes_leader and LEADER in names:
+    if LEADER in names:
         leader = current_leader(cluster)
         names = [leader if name == LEADER else name for name in names]
     return list(dict.fromkeys(cluster.layout.member(name).name for name in names))

@@ -50,6 +50,13 @@ class Cell(NamedTuple):
         ]
 
 
+class Hint(NamedTuple):
+    """A note with a command, which stays on one line so that it can be copied."""
+
+    text: str
+    command: str
+
+
 class Row(NamedTuple):
     """The cells of one index, or of a range of indexes."""
 
@@ -83,7 +90,10 @@ def format_logs(logs: Sequence[MemberLog], indexes: range, columns: int) -> list
     if len(logs) > 1 and any("…" in one for one in lines):
         notes.append("To see more of each entry, name one member.")
     for note in notes:
-        lines += textwrap.wrap(escape_controls(note), columns)
+        if isinstance(note, Hint):
+            lines += [*textwrap.wrap(note.text, columns), f"  {escape_controls(note.command)}"]
+        else:
+            lines += textwrap.wrap(escape_controls(note), columns)
     return lines
 
 
@@ -176,7 +186,7 @@ def _legend(rows: Sequence[Row]) -> str:
     return " ".join(parts)
 
 
-def _findings(logs: Sequence[MemberLog], indexes: range) -> Iterator[str]:
+def _findings(logs: Sequence[MemberLog], indexes: range) -> Iterator[str | Hint]:
     leader = leader_of(logs)
     for log in logs:
         if log.problem:
@@ -184,7 +194,7 @@ def _findings(logs: Sequence[MemberLog], indexes: range) -> Iterator[str]:
                 yield f"{log.name}: {log.problem}"
             else:
                 dump = command_hint(f"wal dump {log.name}")
-                yield f"{log.name} cannot be asked. To read the log on its disk: {dump}"
+                yield Hint(f"{log.name} cannot be asked. To read the log on its disk:", dump)
             continue
         if log.role == "leader" and log is not leader:
             yield f"{log.name} still claims to lead, in term {log.term}."

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
+from raftkv.cli.args import LEADER
 from raftkv.cli.cluster.lifecycle import open_cluster
 from raftkv.cli.cluster.settings import RESTART_FLAGS, warn_of_variables
 from raftkv.cli.exits import Exit
@@ -12,7 +13,7 @@ from raftkv.cli.names import named_members, split_names
 from raftkv.cli.output import print_json
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster import LocalCluster
-from raftkv.lab.cluster.errors import command_hint
+from raftkv.lab.cluster.errors import UnknownMember, command_hint
 
 
 class Outcome(NamedTuple):
@@ -27,8 +28,12 @@ def run(action: str, arguments: argparse.Namespace) -> int:
     if action == "restart":
         warn_of_variables()
     cluster = open_cluster(arguments)
-    # After `kill leader`, `restart leader` would hit the successor, and not the member that the user means.
-    names = named_members(cluster, arguments.names, takes_leader=action not in ("restart", "resume"))
+    if action in ("restart", "resume") and LEADER in split_names(arguments.names):
+        raise UnknownMember(
+            f"{action} needs a name such as n1, because a leader that was killed or paused no longer leads; "
+            f"to see the members: {command_hint('status')}"
+        )
+    names = named_members(cluster, arguments.names)
     if action == "restart":
         outcomes = _restart(cluster, names, arguments)
     else:

@@ -87,8 +87,9 @@ def describe_settings(layout: Layout) -> Iterator[str]:
         )
         condition = ", if their core acts on that" if layout.core else ""
         yield (
-            f"after `kill leader` the followers see its connections close, and begin at once{condition}; "
-            f"to see the timeout: {command_hint('pause leader')}"
+            f"after `kill leader` the followers see its connections close, and begin an election "
+            f"at once{condition}; to see the timeout: {command_hint('pause leader')}"
         )
     if remembered:
-        yield f"the cluster remembers this, until a start with: {command_hint(' '.join(['up', *remembered]))}"
+        reset = command_hint(" ".join(["up", *remembered]))
+        yield f"the cluster remembers its flags, until a start with: {reset}"

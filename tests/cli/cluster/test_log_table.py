@@ -41,7 +41,8 @@ def test_a_diverging_log_is_marked_and_bookkeeping_takes_one_row():
         "t3: term 3. (internal): the members' bookkeeping. ?: not known to be committed.",
         "n1 still claims to lead, in term 2.",
         "n1 differs from the leader from index 5.",
-        f"n3 cannot be asked. To read the log on its disk: {command_hint('wal dump n3')}",
+        "n3 cannot be asked. To read the log on its disk:",
+        f"  {command_hint('wal dump n3')}",
     ]
 
 

@@ -160,6 +160,7 @@ def test_several_members_are_signalled_only_if_all_names_are_valid(cluster):
     pids = cluster.pids()
     for line in ("kill n2 n7", "restart leader", "restart 1 2 --force-new-cluster", "get k --endpoints n7"):
         assert cluster(*line.split()).returncode == Exit.USAGE, line
+    assert "resume needs a name" in cluster("resume", "leader").stderr
     assert cluster.pids() == pids
     assert cluster.json("kill", "3") == {"member": "n3", "pid": pids["n3"]}
     assert cluster.json("kill", "1", "n1", "n2") == [{"member": n, "pid": pids[n]} for n in ("n1", "n2")]
