@@ -35,7 +35,7 @@ EXCUSED = {
         state.mvcc.txn:SLICE_KEYS""",
     "not run by the simulated node": """
         node.display:MAX_COMMANDS node.display_json:MAX_SHOWN_BYTES node.display:MAX_TEXT_CHARS
-        node.display:MAX_DECODED_BYTES node.entries:MAX_QUOTED_BYTES
+        node.display:MAX_DECODED_BYTES node.entries:MAX_QUOTED_BYTES node.entries:MAX_TXN_CHARS
         raft.figure2:MAX_ENTRIES storage.disk:* storage.inspection:* runtime.gc:* runtime.metrics:*
         storage.segments:TAIL_BYTES
         node.tasks.compactor:SLICES_PER_GC Config:max_waiting_logins service.kv:RANGE_CHUNK_BYTES""",
