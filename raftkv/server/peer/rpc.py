@@ -11,6 +11,7 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Final
 
 import aiohttp
@@ -39,7 +40,7 @@ class PeerClient:
 
     def __init__(self, context: TransportContext) -> None:
         self._context = context
-        self._tried = 0
+        self._tried: dict[int, int] = {}  # how often each peer's URL has been changed
         self._dialer = Dialer()
 
     @asynccontextmanager
@@ -59,11 +60,12 @@ class PeerClient:
         limits the time without progress. Raises PeerUnavailable, after which the peer's next URL is used; the
         peer may have received the request.
         """
-        tried = self._tried
+        tried = self._tried.get(peer, 0)
         url = urls[tried % len(urls)]
         method = "GET" if data is None else "POST"
         headers = self._context.hello(peer).headers()
-        silence = asyncio.get_running_loop().call_later(self._context.timing.silence, self._leave_url, tried)
+        leave_url = partial(self._leave_url, peer, tried)
+        silence = asyncio.get_running_loop().call_later(self._context.timing.silence, leave_url)
         try:
             async with (
                 asyncio.timeout(seconds) as whole,
@@ -81,21 +83,23 @@ class PeerClient:
                 await self._check(peer, url, response)
                 yield response
         except PeerUnavailable:
-            self._leave_url(tried)
+            leave_url()
             raise
         except TimeoutError:
-            self._leave_url(tried)
+            leave_url()
             waited = seconds if idle_seconds is None or whole.expired() else idle_seconds
             raise PeerUnavailable(f"{url}: no answer within {waited} s") from None
         except (aiohttp.ClientError, asyncio.IncompleteReadError, OSError) as error:
-            self._leave_url(tried)
+            leave_url()
             raise PeerUnavailable(f"{url}: {printable(str(error) or type(error).__name__, 200)}") from error
+        else:
+            self._tried[peer] = tried  # a URL that was left for its silence was only slow
         finally:
             silence.cancel()
 
-    def _leave_url(self, tried: int) -> None:
-        """Go on to the next URL, once for all the requests that have used this one."""
-        self._tried = max(self._tried, tried + 1)
+    def _leave_url(self, peer: int, tried: int) -> None:
+        """Go on to the peer's next URL, once for all the requests that have used this one."""
+        self._tried[peer] = max(self._tried.get(peer, 0), tried + 1)
 
     async def close(self) -> None:
         """Close the connections."""

@@ -84,6 +84,23 @@ async def test_a_silent_url_is_left_while_its_requests_are_still_in_flight() -> 
         await asyncio.wait(stuck)
 
 
+async def test_a_url_that_responds_late_is_used_again() -> None:
+    one, two = Member(1, timing=PATIENT._replace(silence=0.0, probe=3600.0)), Member(2, timing=PATIENT)
+    async with running(one, two):
+        one.transport.set_peers({2: [*two.urls, NOWHERE]})
+        for _ in range(2):
+            assert await one.transport.call(2, b"q", RPC_SECONDS) == b"answer to q"
+
+
+async def test_a_peer_that_fails_does_not_change_the_url_of_another() -> None:
+    one, two = Member(1, timing=PATIENT._replace(probe=3600.0)), Member(2, timing=PATIENT)
+    async with running(one, two):
+        one.transport.set_peers({2: [*two.urls, NOWHERE], 3: [NOWHERE]})
+        with pytest.raises(PeerUnavailable):
+            await one.transport.call(3, b"q", RPC_SECONDS)
+        assert await one.transport.call(2, b"q", RPC_SECONDS) == b"answer to q"
+
+
 @pytest.mark.parametrize(
     ("sent", "why"),
     [
