@@ -29,6 +29,9 @@ from raftkv.raft import NO_NODE, ChangeKind
 from raftkv.server.node.renewals import MAX_BATCH_LEASES, RenewalBatcher
 from raftkv.server.node.transport import Transport
 
+MAX_OVERDUE_RPCS = 32
+"""RPCs that a member keeps in flight after sending them again. Each takes a connection of the leader."""
+
 
 class ChangeMembers(NamedTuple):
     """Append a configuration change. Returns nothing: the caller waits for the entry to be applied."""
@@ -174,18 +177,6 @@ def _seconds_until(deadline: float) -> float:
     return deadline - asyncio.get_running_loop().time()
 
 
-async def _first_response(copies: list[asyncio.Task[Any]]) -> Any:
-    """Return the first response to a copy of an RPC. Raises PeerUnavailable only for the last one left."""
-    while True:
-        await asyncio.wait(copies, return_when=asyncio.FIRST_COMPLETED)
-        copies.sort(key=asyncio.Task.done)  # a finished one comes last
-        try:
-            return copies.pop().result()
-        except PeerUnavailable:
-            if not copies:
-                raise
-
-
 class LeaderRpc:
     """Forwards requests to the leader, and serves the requests that other members send here.
 
@@ -215,6 +206,7 @@ class LeaderRpc:
         self._changed = asyncio.Event()
         self._stopping = False
         self._renewals = RenewalBatcher(self._send_renewals)
+        self._overdue: set[asyncio.Task[Any]] = set()
 
     def leader_changed(self) -> None:
         """Wake the calls that are waiting for a leader."""
@@ -264,27 +256,29 @@ class LeaderRpc:
         if leader == self._member_id:
             return await self._handle(request)
         if _seconds_until(deadline) > self._timeout - self._pause:
-            return await self._forward(leader, request)  # the usual case needs no timer of its own
+            return await self._forward(leader, request, deadline)  # the usual case needs no timer of its own
         try:
             async with asyncio.timeout_at(deadline):
-                return await self._forward(leader, request)
+                return await self._forward(leader, request, deadline)
         except TimeoutError:
             raise RequestTimedOut("the leader did not respond") from None
 
-    async def _forward(self, leader: int, request: RpcRequest) -> Any:
-        """Send an idempotent request with a whole timeout, so that renewals of any age can share a batch."""
+    async def _forward(self, leader: int, request: RpcRequest, deadline: float) -> Any:
+        """Send an idempotent request. A renewal goes in a batch if the leader accepts that."""
         if isinstance(request, KeepAlive):
-            ttl = await self._renewals.renew(leader, request.lease, self._timeout)
+            ttl = await self._renewals.renew(leader, request.lease)
             if ttl is not None:
                 return ttl
         elif isinstance(request, KeepAliveBatch):
-            return await self._send_renewals(leader, request.leases, self._timeout)
-        return await self._send_repeatedly(leader, request, self._timeout)
+            return await self._send_renewals(leader, request.leases)
+        return await self._send_repeatedly(leader, request, _seconds_until(deadline))
 
     async def _send(self, leader: int, request: RpcRequest, seconds: float) -> Any:
         return decode_rpc_response(await self._transport.call(leader, encode_rpc_request(request), seconds))
 
-    async def _send_repeatedly(self, leader: int, request: RpcRequest, seconds: float) -> Any:
+    async def _send_repeatedly(
+        self, leader: int, request: RpcRequest, seconds: float, is_awaited: Callable[[], bool] = lambda: True
+    ) -> Any:
         """Send an idempotent request, and a copy whenever it is overdue, unless the leader has changed.
 
         A request without a response may be lost or merely slow, so the earlier copies stay in flight.
@@ -295,20 +289,51 @@ class LeaderRpc:
             while True:
                 copies.append(asyncio.create_task(self._send(leader, request, _seconds_until(deadline))))
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(self._resend):
-                        return await _first_response(copies)
-                if self._leader() != leader:
-                    raise PeerUnavailable(f"member {leader:x} has not responded, and no longer leads")
+                    return await self._first_response(copies)
+                if self._leader() != leader or self._stopping or not is_awaited():
+                    raise PeerUnavailable(f"member {leader:x} has not responded")
+                copies = [copy for copy in copies if copy.done() or self._keep_or_cancel(copy)]
         finally:
             while copies:
                 copies.pop().cancel()  # a finished task then does not log its exception as unhandled
 
-    async def _send_renewals(self, leader: int, leases: list[int], seconds: float) -> Sequence[int | None]:
-        """Send a batch of renewals. Return each lease's TTL, or None if it has to be sent alone."""
+    def _keep_or_cancel(self, copy: asyncio.Task[Any]) -> bool:
+        """Keep an overdue RPC in flight, or cancel it if there are too many. Return whether it is kept."""
+        if copy not in self._overdue:
+            if len(self._overdue) >= MAX_OVERDUE_RPCS:
+                copy.cancel()
+                return False
+            self._overdue.add(copy)
+            copy.add_done_callback(self._overdue.remove)
+        return True
+
+    async def _first_response(self, copies: list[asyncio.Task[Any]]) -> Any:
+        """Return the first response to a copy of an RPC, and remove the copies that fail.
+
+        Raises PeerUnavailable if all have failed, and TimeoutError when the next copy is due.
+        """
+        async with asyncio.timeout(self._resend) as next_copy:
+            while True:
+                await asyncio.wait(copies, return_when=asyncio.FIRST_COMPLETED)
+                copies.sort(key=asyncio.Task.done)  # a finished one comes last
+                try:
+                    return copies.pop().result()
+                except PeerUnavailable:
+                    if not copies:
+                        raise
+                next_copy.reschedule(asyncio.get_running_loop().time() + self._pause)
+
+    async def _send_renewals(
+        self, leader: int, leases: list[int], is_awaited: Callable[[], bool] = lambda: True
+    ) -> Sequence[int | None]:
+        """Send a batch of renewals. Return each lease's TTL, or None if it has to be sent alone.
+
+        A batch gets a whole timeout, so that renewals of any age can share it.
+        """
         if len(leases) == 1:
-            return [await self._send_repeatedly(leader, KeepAlive(leases[0]), seconds)]
+            return [await self._send_repeatedly(leader, KeepAlive(leases[0]), self._timeout, is_awaited)]
         try:
-            ttls = await self._send_repeatedly(leader, KeepAliveBatch(leases), seconds)
+            ttls = await self._send_repeatedly(leader, KeepAliveBatch(leases), self._timeout, is_awaited)
         except errors.NotCapable:  # the leader runs an older version
             return [None] * len(leases)
         if not isinstance(ttls, list) or len(ttls) != len(leases):

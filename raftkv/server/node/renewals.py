@@ -22,17 +22,19 @@ MAX_DELAY_SECONDS = 0.01
 The wait grows because each RPC in flight takes one of the connections that the leader accepts.
 """
 
-SendBatch: TypeAlias = Callable[[int, list[int], float], Awaitable[Sequence[int | None]]]
-"""Sends renewals (leader, leases, timeout in seconds), and returns one result for each lease."""
+SendBatch: TypeAlias = Callable[[int, list[int], Callable[[], bool]], Awaitable[Sequence[int | None]]]
+"""Sends renewals (leader, leases, whether a caller still waits), and returns one result for each lease."""
 
 
 class _Batch(NamedTuple):
     leader: int
-    seconds: float
     leases: list[int]
     results: list[asyncio.Future[int | None]]
     timer: asyncio.TimerHandle
     loop: asyncio.AbstractEventLoop
+
+    def is_awaited(self) -> bool:
+        return not all(future.done() for future in self.results)
 
     def fail(self, error: Exception) -> None:
         for future in self.results:
@@ -48,15 +50,15 @@ class RenewalBatcher:
         self._open: _Batch | None = None
         self._in_flight: dict[asyncio.Task[None], _Batch] = {}
 
-    def renew(self, leader: int, lease: int, seconds: float) -> Awaitable[int | None]:
+    def renew(self, leader: int, lease: int) -> Awaitable[int | None]:
         """Add a renewal to the next batch. Awaiting it gives the result or the error of ``send``."""
-        if self._open is not None and (self._open.leader != leader or self._open.seconds != seconds):
+        if self._open is not None and self._open.leader != leader:
             self._flush()
         if self._open is None:
             loop = asyncio.get_running_loop()  # once for each batch: before Python 3.12 it is a system call
             ahead = sum(batch.leader == leader for batch in self._in_flight.values())
             timer = loop.call_later(MAX_DELAY_SECONDS * max(1, ahead), self._flush)
-            self._open = _Batch(leader, seconds, [], [], timer, loop)
+            self._open = _Batch(leader, [], [], timer, loop)
         result: asyncio.Future[int | None] = self._open.loop.create_future()
         self._open.leases.append(lease)
         self._open.results.append(result)
@@ -84,7 +86,7 @@ class RenewalBatcher:
 
     async def _run(self, batch: _Batch) -> None:
         try:
-            results = await self._send(batch.leader, batch.leases, batch.seconds)
+            results = await self._send(batch.leader, batch.leases, batch.is_awaited)
         except Exception as error:  # noqa: BLE001 - it is raised in every caller
             batch.fail(error)
             return

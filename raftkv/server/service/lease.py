@@ -151,7 +151,7 @@ class LeaseService:
         node = self._node
         if node.leader == node.member_id and not node.machine.auth.enabled:
             header = current_header(node)
-            if (ttl := await self._batcher.renew(node.member_id, request.ID, 0.0)) is not None:
+            if (ttl := await self._batcher.renew(node.member_id, request.ID)) is not None:
                 return LeaseKeepAliveResponse(header, request.ID, ttl)
         return await self.keep_alive_once(request)
 

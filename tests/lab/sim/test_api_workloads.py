@@ -281,7 +281,7 @@ BUGS = {
     "keepalive does not renew": (
         (
             LeaseService.keep_alive_shared,
-            "await self._batcher.renew(node.member_id, request.ID, 0.0)",
+            "await self._batcher.renew(node.member_id, request.ID)",
             "node.machine.leases.granted(request.ID)",
         ),
         script("hold 2 1000"),

@@ -13,9 +13,11 @@ from raftkv.errors import (
     RequestTimedOut,
 )
 from raftkv.server.node.leader_rpc import (
+    MAX_OVERDUE_RPCS,
     KeepAlive,
     KeepAliveBatch,
     LeaderRpc,
+    TimeToLive,
     decode_rpc_request,
     encode_rpc_error,
     encode_rpc_response,
@@ -40,7 +42,11 @@ class Follower:
     async def call(self, peer, request, seconds):
         self.sent.append((peer, decode_rpc_request(request)))
         self.responses.append(asyncio.get_running_loop().create_future())
-        return await self.responses[-1]
+        try:
+            async with asyncio.timeout(seconds):
+                return await self.responses[-1]
+        except TimeoutError:
+            raise PeerUnavailable("no answer") from None
 
     async def renew(self, *leases):
         tasks = [asyncio.create_task(self.rpc.call_with_retry(KeepAlive(lease))) for lease in leases]
@@ -255,3 +261,61 @@ async def test_renewals_of_different_ages_share_a_batch_and_keep_their_deadlines
     assert list(map(type, results)) == [RequestTimedOut, RequestTimedOut, int, int]
     follower.rpc.stop()
     await settle()
+
+
+@on_virtual_time
+async def test_copies_take_a_limited_number_of_connections_and_every_request_is_sent_again():
+    follower, requests = Follower(), 100
+    for _ in range(2):  # the second round shows that the first has released its share
+        follower.responses.clear()
+        tasks = [asyncio.create_task(follower.rpc.call_with_retry(TimeToLive(7))) for _ in range(requests)]
+        await asyncio.sleep(6.5)
+        assert len(follower.responses) == 4 * requests
+        assert sum(not response.done() for response in follower.responses) == requests + MAX_OVERDUE_RPCS
+        await follower.respond(0, [59, 60])
+        assert tasks[0].result() == [59, 60]
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+
+@on_virtual_time
+async def test_a_batch_is_sent_again_only_while_a_caller_waits():
+    follower = Follower()
+    for task in await follower.batch_in_flight(7, 8):
+        task.cancel()
+        await asyncio.sleep(2.1)
+    assert follower.sent[1:] == [(2, KeepAliveBatch([7, 8]))] * 2
+    assert all(response.done() for response in follower.responses)
+
+
+@on_virtual_time
+async def test_a_lease_that_is_sent_alone_after_its_batch_keeps_its_deadline():
+    follower = Follower()
+    alone, _ = await follower.batch_in_flight(7, 8)
+    await asyncio.sleep(5)
+    await follower.respond(1, [None, 80])
+    await asyncio.sleep(2.1)
+    assert isinstance(alone.exception(), RequestTimedOut)
+
+
+@on_virtual_time
+async def test_after_a_refused_copy_a_silent_one_does_not_delay_the_new_leader():
+    follower = Follower()
+    (task,) = await follower.renew(7)
+    await asyncio.sleep(2.1)
+    follower.responses[1].set_exception(PeerUnavailable("refused"))
+    follower.leader = 3
+    await asyncio.sleep(2.5 * PAUSE)
+    assert follower.sent[2:] == [(3, KeepAlive(7))]
+    await follower.respond(2, 60)
+    assert await task == 60
+
+
+@on_virtual_time
+async def test_a_stopping_member_sends_no_copy():
+    follower = Follower()
+    task = asyncio.create_task(follower.rpc.call_with_retry(TimeToLive(7)))
+    await settle()
+    follower.rpc.stop()
+    with pytest.raises(NodeStopped):
+        await task
+    assert follower.sent == [(2, TimeToLive(7))]

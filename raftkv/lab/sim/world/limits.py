@@ -136,6 +136,7 @@ LIMITS = {
     "lease-permission-cache": Limit((1, 2), "state.auth.permissions:MAX_CACHED_LEASES"),
     # A seed draws the limits in this order, so add new ones at the end.
     "watch-bytes": Limit((2000, 8000), flag="max_watch_bytes"),
+    "overdue-rpcs": Limit((1, 2), "node.leader_rpc:MAX_OVERDUE_RPCS"),
 }
 """The limits by the name of their scenario option. The value 0 keeps the default."""
 
