@@ -55,7 +55,7 @@ def junit(record: Record) -> bytes:
         coverage = ""
     text = record.error or "\n".join(record.reasons)
     cases.append(Case("enough happened", coverage, text, output=list(notes(record))))
-    return suite(name, facts["time"], cases)
+    return suite(name, facts.get("stopped", facts["time"]), cases)
 
 
 def _case(finding: Finding, record: Record) -> Case:

@@ -153,6 +153,12 @@ def test_junit_has_one_case_per_check_and_one_for_coverage() -> None:
     assert ElementTree.fromstring(junit(inconclusive)).get("errors") == "1"
 
 
+def test_junit_has_the_time_at_which_a_run_was_stopped():
+    record = a_record()
+    record.facts |= {"time": 600, "stopped": 2.5}
+    assert ElementTree.fromstring(junit(record)).get("time") == "2.5"
+
+
 def test_junit_skips_a_check_that_ran_out_of_its_budget():
     record = a_record()
     record.findings = [Finding("kv", Verdict(Validity.UNKNOWN, 9, "no order was found in 9 steps"), 41)]
