@@ -229,7 +229,9 @@ def _add_test_options(parser: ArgumentParser) -> None:
     text = "repeat the run with the following seeds, until it fails or has run N times (default: 1)"
     add("--test-count", type=positive, default=1, metavar="N", help=text)
     add("--out", metavar="DIR", help="a new directory for the results (default: chaos-run-N)")
-    add("--junit", metavar="FILE", help="also write the JUnit report to this file")
+    add(
+        "--junit", metavar="FILE", help="also write the JUnit report to this file; of several runs, the worst"
+    )
 
 
 def _number(text: str, *, zero: bool = False) -> float:
@@ -253,7 +255,7 @@ def _add_chaos_matrix(chaos: Any) -> None:
     )
     add = parser.add_argument
     add("--workloads", default="all", metavar="LIST", help="run only these workloads (default: all)")
-    text = "use only these fault groups (default: each group alone, then none and all)"
+    text = "use only these fault groups (default: each group alone, then all together)"
     add("--faults", default="each", metavar="LIST", help=text)
     add("--time", default=Default("20s"), metavar="DURATION", help="duration of each run (default: 20s)")
     add("--total", metavar="DURATION", help="duration of all runs together, such as 1h; overrides --time")
