@@ -38,6 +38,7 @@ class Clocks:
         self.now = 0.0
         self.paused = self.read_only = False
         self.served_alone = 0
+        self.injected: set[Fault] = set()
 
     def pass_time(self, intervals: float) -> None:
         """Advance time. Clocks tick when they are due, and messages take a random number of steps."""
@@ -111,7 +112,9 @@ class Clocks:
         for _ in range(4):
             self.let_slow_one_lead()
             self.pass_time(5 + 3 * self.rng.random())
-            self.rng.choice(faults)(self)
+            fault = self.rng.choice(faults)
+            self.injected.add(fault)
+            fault(self)
             self.group.heal()
 
 
@@ -136,7 +139,10 @@ def test_within_the_bound_no_read_is_stale(slowness: float, long: bool) -> None:
     for seed in range(300 if long else 4):
         clocks = Clocks(slowness, seed)
         clocks.run(FAULTS)
-        assert clocks.served_alone > 0
+        if clocks.injected == {Clocks.pause}:  # the lease has ended when the leader resumes
+            assert clocks.served_alone == 0, seed
+        else:
+            assert clocks.served_alone > 0, seed
 
 
 @pytest.mark.parametrize("slowness", [2.5, 3.0])
