@@ -16,8 +16,8 @@ and subprocesses are not available; using one is an error.
 import asyncio
 import heapq
 import math
-import sys
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from contextvars import Context, ContextVar, copy_context
 from functools import partial
 from typing import Any, TypeVar
@@ -297,41 +297,36 @@ class SimLoop(asyncio.BaseEventLoop):
         raise AssertionError(f"cannot run {func}: the simulator has no threads")
 
 
-def close_tasks(owner: Incarnation) -> None:
-    """Close the tasks of a member's stopped process, after the loop has stopped.
+class _ProcessEnded(BaseException):
+    """Unwinds a task of a member's stopped process."""
 
-    Closing a coroutine runs its ``finally`` blocks, which is harmless now that its disk and network are gone.
-    Python then reports unraisable errors for generators that are closed while something they await is being
-    closed. Those reports are silenced.
+
+def close_tasks(owner: Incarnation) -> None:
+    """End the tasks of a member's stopped process, after the loop has stopped.
+
+    This runs their ``finally`` blocks, which is harmless now that its disk and network are gone.
     """
-    previous_hook, sys.unraisablehook = sys.unraisablehook, _ignore_unraisable
     outside = OWNER.set(owner)
     try:
-        _close_all(owner)
+        while owner.tasks:  # a ``finally`` block may start another task
+            task = next(iter(owner.tasks))
+            del owner.tasks[task]
+            task._log_destroy_pending = False
+            if not task.done():
+                _unwind(task.get_coro())
     finally:
         OWNER.reset(outside)
-        sys.unraisablehook = previous_hook
 
 
-def _ignore_unraisable(_unraisable: object) -> None:
-    """Ignore an unraisable exception."""
+def _unwind(coroutine: Any) -> None:
+    """End a coroutine and all that it awaits, innermost first.
 
-
-def _close_all(owner: Incarnation) -> None:
-    """Close the coroutine of each task of ``owner``, without asyncio's warning about pending tasks."""
-    while owner.tasks:  # a ``finally`` block may start another task
-        task = next(iter(owner.tasks))
-        del owner.tasks[task]
-        task._log_destroy_pending = False
-        coroutine = task.get_coro()
+    Before Python 3.13, ``close`` does not reach an asynchronous generator that the coroutine awaits. The
+    garbage collector would later find that generator still running, and print a traceback.
+    """
+    with suppress(BaseException):  # the run is over, and a real process would never have got here
         for _ in range(MAX_CLOSE_ATTEMPTS):
-            try:
-                coroutine.close()
-            except RuntimeError:
-                continue  # it awaited in a finally block; close it again
-            except BaseException:  # noqa: BLE001 - errors of a crashed member do not matter
-                break
-            break
+            coroutine.throw(_ProcessEnded())  # returns if a ``finally`` block awaits
 
 
 def _record_failure(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterator
+from contextlib import aclosing
 from random import Random
 from typing import Any
 
@@ -214,6 +215,27 @@ def test_close_tasks_ends_a_coroutine_that_awaits_in_finally(loop: SimLoop) -> N
     loop.end(one)
     close_tasks(one)
     assert seen == ["begins to clean up"]
+
+
+def test_close_tasks_unwinds_the_generators_that_a_task_awaits(loop: SimLoop) -> None:
+    one = Incarnation("one")
+    closed: list[int] = []
+
+    async def nested(depth):
+        try:
+            yield await (first_of(nested(depth - 1)) if depth else asyncio.sleep(10))
+        finally:
+            closed.append(depth)
+
+    async def first_of(generator):
+        async with aclosing(generator):
+            return await anext(generator)
+
+    loop.spawn(one, first_of(nested(2)), "work")
+    loop.run_until_complete(asyncio.sleep(1))
+    loop.end(one)
+    close_tasks(one)
+    assert closed == [0, 1, 2]
 
 
 def test_tasks_and_callbacks_inherit_their_owner(loop: SimLoop) -> None:
