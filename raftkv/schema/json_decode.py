@@ -23,6 +23,12 @@ Convert = Callable[[Any, int], Any]
 MAX_NESTING = 150
 """Nested messages; more raise InvalidRequest. The deepest txn that a member serves needs 130."""
 
+MAX_UNKNOWN_DEPTH = 10_000
+"""Nested values in an unknown field, as in Go; more raise InvalidRequest.
+
+Before Python 3.14, the parser gives up earlier.
+"""
+
 MAX_PARTS = 20_000
 _MARKS = b",", b"{", b"["
 _MAX_FINDS = 100
@@ -110,6 +116,19 @@ def _parse(body: bytes) -> Any:
         raise InvalidRequest(stream_error(body) or "invalid JSON") from None
 
 
+def _check_depth(value: Any) -> None:
+    """Raise InvalidRequest if the value of an ignored field is nested too deeply."""
+    level = [value]
+    for _ in range(MAX_UNKNOWN_DEPTH):
+        containers = [
+            one.values() if type(one) is dict else one for one in level if type(one) in (dict, list)
+        ]
+        if not containers:
+            return
+        level = [item for container in containers for item in container]
+    raise InvalidRequest(MAX_DEPTH_TEXT)
+
+
 def camel_case(name: str) -> str:
     """Return the lowerCamelCase form of a declared name, by the protobuf rule."""
     return re.sub(r"_([a-z])", lambda match: match.group(1).upper(), name)
@@ -144,6 +163,7 @@ def decoder_of(cls: type[M]) -> Callable[[Any, int], M]:
         chosen: dict[str, str] = {}
         for key, item in value.items():
             if item is None or key not in fields:
+                _check_depth(item)
                 continue
             name, convert, rival, oneof = fields[key]
             if rival is not None and rival in value:
