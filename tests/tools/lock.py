@@ -25,9 +25,15 @@ EXTRAS = ("certs", "jwt")
 PIP = "pip>=25.1"
 """A pip that installs dependency groups."""
 
+INTEL_MAC = "sys_platform == 'darwin' and platform_machine == 'x86_64'"
+OTHER_SYSTEMS = "sys_platform != 'darwin' or platform_machine != 'x86_64'"
+
+WITHOUT_INTEL_MAC_WHEELS = {"bcrypt": "5.1", "cryptography": "49"}
+"""The first versions that an Intel Mac would have to compile with Rust. It gets earlier ones."""
+
 
 def pinned(file: Path = LOCK) -> dict[str, str]:
-    """Return the version of each package in a file."""
+    """Return the version of each package in a file: the newest, if systems differ."""
     text = file.read_text(encoding="utf-8")
     return {pin[1]: pin[2] for pin in re.finditer(r"^([\w.-]+)==(\S+)", text, re.MULTILINE)}
 
@@ -45,8 +51,11 @@ def write_pins(file: Path, requirements: list[str], *options: str) -> None:
 
 def main() -> None:
     extras = [f"--extra={extra}" for extra in EXTRAS]
-    write_pins(LOCK, PROJECT["build-system"]["requires"], "--generate-hashes", *extras)
-    write_pins(CONSTRAINTS, [PIP], "--extra=test", f"--constraint={LOCK.name}")
+    by_system = []
+    for name, version in WITHOUT_INTEL_MAC_WHEELS.items():
+        by_system += [f"{name}<{version}; {INTEL_MAC}", f"{name}>={version}; {OTHER_SYSTEMS}"]
+    write_pins(LOCK, [*PROJECT["build-system"]["requires"], *by_system], "--generate-hashes", *extras)
+    write_pins(CONSTRAINTS, [PIP, *by_system], "--extra=test", f"--constraint={LOCK.name}")
 
 
 if __name__ == "__main__":

@@ -5,8 +5,9 @@ import re
 import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
+from packaging.version import Version
 
-from tests.tools.lock import CONSTRAINTS, EXTRAS, LOCK, PIP, PROJECT, pinned
+from tests.tools.lock import CONSTRAINTS, EXTRAS, LOCK, PIP, PROJECT, WITHOUT_INTEL_MAC_WHEELS, pinned
 
 pytestmark = pytest.mark.slow
 
@@ -36,5 +37,15 @@ def test_every_pin_has_a_hash_and_no_url() -> None:
     text = LOCK.read_text(encoding="utf-8")
     assert "://" not in text
     pins = re.split(r"^(?=\S+==)", text, flags=re.MULTILINE)[1:]
-    assert len(pins) == len(pinned())
+    assert len(pins) == len(pinned()) + len(WITHOUT_INTEL_MAC_WHEELS)
     assert all(re.search(r"--hash=sha256:[0-9a-f]{64}$", pin, re.MULTILINE) for pin in pins)
+
+
+@pytest.mark.parametrize("file", [LOCK, CONSTRAINTS], ids=lambda file: file.name)
+@pytest.mark.parametrize("system", ["darwin x86_64", "darwin arm64", "linux x86_64", "win32 AMD64"])
+def test_only_an_intel_mac_gets_earlier_versions(file, system) -> None:
+    machine = dict(zip(("sys_platform", "platform_machine"), system.split(), strict=True))
+    for name, first_without_wheel in WITHOUT_INTEL_MAC_WHEELS.items():
+        pins = map(Requirement, re.findall(rf"^{name}==[^\\\n]+", file.read_text(encoding="utf-8"), re.M))
+        ((chosen,),) = (pin.specifier for pin in pins if not pin.marker or pin.marker.evaluate(machine))
+        assert (Version(chosen.version) < Version(first_without_wheel)) == (system == "darwin x86_64")
