@@ -7,7 +7,7 @@ import signal
 import subprocess
 import sys
 import threading
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -15,6 +15,7 @@ from raftkv.client import BlockingClient, OutcomeUnknown, Tls
 from raftkv.client.loop_thread import LoopThread
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.processes import wait_until
+from raftkv.platform import signals
 from raftkv.server import EmbeddedMember
 from tests.client.fake import Member, is_silent
 from tests.client.threaded import COUNTERPARTS
@@ -147,7 +148,7 @@ def test_ctrl_c_during_a_lock_wait_leaves_the_queue(client, name):
 
 
 def test_result_that_an_interrupt_discards_is_undone(monkeypatch):
-    result, undone = Future.result, []
+    result, undone = signals.result, []
 
     def interrupted(future):
         result(future)
@@ -158,7 +159,7 @@ def test_result_that_an_interrupt_discards_is_undone(monkeypatch):
 
     thread = LoopThread("test", lambda: asyncio.sleep(0))
     with monkeypatch.context() as patch:
-        patch.setattr(Future, "result", interrupted)
+        patch.setattr(signals, "result", interrupted)
         with pytest.raises(KeyboardInterrupt):
             thread.run(lambda: asyncio.sleep(0, "lock"), undo)
     thread.close()

@@ -29,7 +29,7 @@ def test_valid_files_get_one_verdict_each_and_exit_code_0(capsys: Output) -> Non
     other = str(LOGS / "etcd_025.log")
     assert run(VALID, other) == 0
     lines = [line for line in capsys.readouterr().out.splitlines() if not line.startswith(" ")]
-    assert [line.partition(" (")[0] for line in lines] == [f"{VALID}: valid", f"{other}: valid"]
+    assert [line.rpartition(" (")[0] for line in lines] == [f"{VALID}: valid", f"{other}: valid"]
 
 
 def test_an_invalid_file_names_the_operations_that_could_not_be_placed(capsys: Output) -> None:

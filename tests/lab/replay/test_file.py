@@ -121,6 +121,7 @@ def test_a_full_disk_ends_the_record_and_not_the_member() -> None:
 def test_full_disk_at_close_is_reported() -> None:
     class FullAtClose(BytesIO):
         def close(self) -> NoReturn:
+            super().close()  # as a real file does; an open one would be closed again when it is finalized
             raise OSError(errno.ENOSPC, "No space left on device")
 
     events = list[Event]()

@@ -2,7 +2,7 @@
 
 import asyncio
 import socket
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack, suppress
 
 import pytest
@@ -36,6 +36,33 @@ async def is_closed_immediately(port: int) -> bool:
             return await exchange(port, PUT) == b""
     except ConnectionError:
         return True
+
+
+async def reply_before_close(client: socket.socket) -> bytes:
+    """Read until the server closes. That is a reset if it has left a part of the request unread.
+
+    Like curl, and unlike asyncio's streams, this keeps what arrived before the reset.
+    """
+    reply = b""
+    with suppress(ConnectionResetError):
+        while data := await asyncio.get_running_loop().sock_recv(client, 4096):
+            reply += data
+    return reply
+
+
+async def send_until_refused(client: socket.socket, data: bytes, piece: int) -> None:
+    with suppress(ConnectionError):
+        for start in range(0, len(data), piece):
+            await asyncio.get_running_loop().sock_sendall(client, data[start : start + piece])
+            await asyncio.sleep(0)
+
+
+@pytest.fixture
+def raw_client(port: int) -> Iterator[socket.socket]:
+    with socket.create_connection(("127.0.0.1", port)) as client:
+        client.setblocking(False)
+        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        yield client
 
 
 async def close(writer: asyncio.StreamWriter) -> None:
@@ -81,28 +108,35 @@ async def test_first_bytes_may_arrive_one_by_one(port: int) -> None:
         b"PRI * HTTP/2.0\r\n\r\nXX\r\n\r\n",
     ],
 )
-async def test_malformed_http_is_rejected_and_closed(port: int, data: bytes) -> None:
-    reply = await exchange(port, data)
+async def test_malformed_http_is_rejected_and_closed(raw_client: socket.socket, data: bytes) -> None:
+    await send_until_refused(raw_client, data, len(data))
+    reply = await reply_before_close(raw_client)
     assert reply.split(b"\r\n")[0].endswith(b"400 Bad Request")
     assert reply.endswith(b"400 Bad Request")
     assert b"aiohttp" not in reply
 
 
 @pytest.mark.parametrize("piece", [1000, 1 << 20])
-async def test_all_headers_of_a_request_count_together(port: int, node: FakeNode, piece: int) -> None:
+async def test_all_headers_of_a_request_count_together(
+    raw_client: socket.socket, node: FakeNode, piece: int
+) -> None:
     """A limit per line alone would allow 128 lines, or 8 MiB per connection."""
-    reader, writer = await asyncio.open_connection("127.0.0.1", port)
-    for lines, status in ((20, b"200 OK"), (20, b"200 OK"), (23, b"400 Bad Request")):
+
+    def head(lines: int) -> bytes:
         fields = b"".join(b"X%d: %s\r\n" % (number, b"a" * 3000) for number in range(lines))
-        head = b"GET /health HTTP/1.1\r\nHost: x\r\n" + fields + b"\r\n"
-        for start in range(0, len(head), piece):
-            writer.write(head[start : start + piece])
-            await asyncio.sleep(0)
-        assert await reader.readline() == b"HTTP/1.%d %s\r\n" % (status < b"4", status)
-        if lines == 20:
-            await reader.readuntil(b"}")
+        return b"GET /health HTTP/1.1\r\nHost: x\r\n" + fields + b"\r\n"
+
+    for _ in range(2):
+        await send_until_refused(raw_client, head(20), piece)
+        reply = b""
+        while not reply.endswith(b"}"):
+            data = await asyncio.get_running_loop().sock_recv(raw_client, 4096)
+            assert data, reply
+            reply += data
+        assert reply.startswith(b"HTTP/1.1 200 OK\r\n")
+    await send_until_refused(raw_client, head(23), piece)
+    assert (await reply_before_close(raw_client)).startswith(b"HTTP/1.0 400 Bad Request\r\n")
     assert node.metrics.refused["max-header-bytes"] == 1
-    await close(writer)
 
 
 @pytest.mark.parametrize(("allowed", "files"), [(2, 100), (100, 2)])

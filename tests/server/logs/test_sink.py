@@ -65,8 +65,11 @@ def test_a_stalled_reader_loses_only_the_lines_beyond_the_limit(pipe, monkeypatc
 
 def test_a_line_that_was_cut_short_does_not_swallow_the_next(monkeypatch):
     written, sizes = bytearray(), iter([3, None, 99])
+    real_write = os.write
 
     def write(descriptor, data):
+        if descriptor != -1:  # another thread's
+            return real_write(descriptor, data)
         if (size := next(sizes)) is None:
             raise OSError("no space left on device")
         written.extend(data[:size])
