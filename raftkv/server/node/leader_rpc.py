@@ -8,6 +8,7 @@ error, argument]``. An older member rejects a kind that it does not know with No
 """
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple, TypeAlias
@@ -31,6 +32,9 @@ from raftkv.server.node.transport import Transport
 
 MAX_OVERDUE_RPCS = 32
 """RPCs that a member keeps in flight after sending them again. Each takes a connection of the leader."""
+
+MAX_IN_FLIGHT_QUERIES = 64
+"""Time-to-live queries that a member has in flight to one leader; further ones wait until their deadlines."""
 
 
 class ChangeMembers(NamedTuple):
@@ -207,6 +211,10 @@ class LeaderRpc:
         self._stopping = False
         self._renewals = RenewalBatcher(self._send_renewals)
         self._overdue: set[asyncio.Task[Any]] = set()
+        # By leader, so that the queries to a stalled one do not hold up those to its successor.
+        self._query_slots: dict[int, asyncio.Semaphore] = defaultdict(
+            lambda: asyncio.Semaphore(MAX_IN_FLIGHT_QUERIES)
+        )
 
     def leader_changed(self) -> None:
         """Wake the calls that are waiting for a leader."""
@@ -255,8 +263,8 @@ class LeaderRpc:
         leader = await self._find_leader(deadline)
         if leader == self._member_id:
             return await self._handle(request)
-        if _seconds_until(deadline) > self._timeout - self._pause:
-            return await self._forward(leader, request, deadline)  # the usual case needs no timer of its own
+        if not isinstance(request, TimeToLive) and _seconds_until(deadline) > self._timeout - self._pause:
+            return await self._forward(leader, request, deadline)  # a fresh renewal needs no timer of its own
         try:
             async with asyncio.timeout_at(deadline):
                 return await self._forward(leader, request, deadline)
@@ -271,6 +279,11 @@ class LeaderRpc:
                 return ttl
         elif isinstance(request, KeepAliveBatch):
             return await self._send_renewals(leader, request.leases)
+        elif isinstance(request, TimeToLive):
+            async with self._query_slots[leader]:
+                if self._leader() != leader or self._stopping or _seconds_until(deadline) <= self._pause:
+                    raise PeerUnavailable(f"member {leader:x} has not responded to earlier queries")
+                return await self._send_repeatedly(leader, request, _seconds_until(deadline))
         return await self._send_repeatedly(leader, request, _seconds_until(deadline))
 
     async def _send(self, leader: int, request: RpcRequest, seconds: float) -> Any:
@@ -290,7 +303,9 @@ class LeaderRpc:
                 copies.append(asyncio.create_task(self._send(leader, request, _seconds_until(deadline))))
                 with suppress(TimeoutError):
                     return await self._first_response(copies)
-                if self._leader() != leader or self._stopping or not is_awaited():
+                # If the event loop lags, the next copy is due before the last one has timed out.
+                has_expired = _seconds_until(deadline) <= 0
+                if has_expired or self._leader() != leader or self._stopping or not is_awaited():
                     raise PeerUnavailable(f"member {leader:x} has not responded")
                 copies = [copy for copy in copies if copy.done() or self._keep_or_cancel(copy)]
         finally:

@@ -13,6 +13,7 @@ from raftkv.errors import (
     RequestTimedOut,
 )
 from raftkv.server.node.leader_rpc import (
+    MAX_IN_FLIGHT_QUERIES,
     MAX_OVERDUE_RPCS,
     KeepAlive,
     KeepAliveBatch,
@@ -265,7 +266,7 @@ async def test_renewals_of_different_ages_share_a_batch_and_keep_their_deadlines
 
 @on_virtual_time
 async def test_copies_take_a_limited_number_of_connections_and_every_request_is_sent_again():
-    follower, requests = Follower(), 100
+    follower, requests = Follower(), MAX_IN_FLIGHT_QUERIES
     for _ in range(2):  # the second round shows that the first has released its share
         follower.responses.clear()
         tasks = [asyncio.create_task(follower.rpc.call_with_retry(TimeToLive(7))) for _ in range(requests)]

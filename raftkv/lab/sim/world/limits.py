@@ -137,6 +137,7 @@ LIMITS = {
     # A seed draws the limits in this order, so add new ones at the end.
     "watch-bytes": Limit((2000, 8000), flag="max_watch_bytes"),
     "overdue-rpcs": Limit((1, 2), "node.leader_rpc:MAX_OVERDUE_RPCS"),
+    "in-flight-queries": Limit((1, 2), "node.leader_rpc:MAX_IN_FLIGHT_QUERIES"),
 }
 """The limits by the name of their scenario option. The value 0 keeps the default."""
 
