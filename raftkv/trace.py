@@ -149,7 +149,7 @@ class PeerDown(NamedTuple):
 
 
 class PeerRefused(NamedTuple):
-    """A peer was rejected: it is from another cluster, has another protocol version, or was removed."""
+    """A peer was rejected: for its cluster or protocol version, after its removal, or by a full peer port."""
 
     peer: int
     reason: str

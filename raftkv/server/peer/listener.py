@@ -7,11 +7,16 @@ from typing import Final
 
 from aiohttp import web
 
+from raftkv.raft import NO_NODE
 from raftkv.server.runtime.gc import forget_cancellation
 from raftkv.server.runtime.sockets import reserved_files
+from raftkv.trace import Emit, PeerRefused, discard
 
 KEEP_ALIVE_SECONDS: Final = 10.0
 LINGERING_SECONDS: Final = 1.0
+
+WARNING_SECONDS: Final = 60.0
+"""Minimum interval between two warnings that the port is full."""
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
@@ -24,7 +29,7 @@ def connection_limit() -> int:
 class Listener(web.Server):
     """aiohttp's server, with a connection limit and a timeout for the headers of the first request."""
 
-    def __init__(self, handler: Handler, first_request_seconds: float) -> None:
+    def __init__(self, handler: Handler, first_request_seconds: float, emit: Emit = discard) -> None:
         super().__init__(
             self._reporting_errors(handler),
             access_log=None,
@@ -36,6 +41,8 @@ class Listener(web.Server):
         )
         self._first_request_seconds = first_request_seconds
         self._max_connections = connection_limit()
+        self._emit = emit
+        self._next_warning = 0.0
         self._timeouts: dict[web.RequestHandler, asyncio.TimerHandle] = {}
         self._in_tls_handshake: dict[web.RequestHandler, None] = {}
 
@@ -44,6 +51,7 @@ class Listener(web.Server):
         self._in_tls_handshake.pop(handler, None)
         super().connection_made(handler, transport)
         if len(self.connections) > self._max_connections:
+            self._warn_that_full()
             transport.abort()
         else:
             later = asyncio.get_running_loop().call_later
@@ -52,6 +60,7 @@ class Listener(web.Server):
     def begin(self) -> web.RequestHandler | None:
         """Reserve a handler for a TLS handshake; None if there are too many connections."""
         if len(self.connections) + len(self._in_tls_handshake) >= self._max_connections:
+            self._warn_that_full()
             return None
         handler = self()
         self._in_tls_handshake[handler] = None
@@ -67,6 +76,13 @@ class Listener(web.Server):
         """Cancel the timeout of a closed connection."""
         self._cancel_timeout(handler)
         super().connection_lost(handler, exc)
+
+    def _warn_that_full(self) -> None:
+        if (now := asyncio.get_running_loop().time()) >= self._next_warning:
+            self._next_warning = now + WARNING_SECONDS
+            self._emit(
+                PeerRefused(NO_NODE, f"the peer port is full, with {self._max_connections} connections")
+            )
 
     def _cancel_timeout(self, handler: web.RequestHandler) -> None:
         if (timer := self._timeouts.pop(handler, None)) is not None:

@@ -72,7 +72,9 @@ class PeerServer:
 
     async def listen(self, urls: Sequence[str]) -> list[str]:
         """Bind every URL and return the URLs with their actual ports. Raises OSError if a port is in use."""
-        self._listener = Listener(self._handle, first_request_seconds=self._context.timing.connect)
+        self._listener = Listener(
+            self._handle, first_request_seconds=self._context.timing.connect, emit=self._context.emit
+        )
         bound, acceptors = [], []
         for url in urls:
             accept = self._with_tls(self._listener) if uses_tls(url) else self._listener

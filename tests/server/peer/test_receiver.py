@@ -296,6 +296,9 @@ async def test_more_connections_than_the_limit_are_dropped() -> None:
         async with raw_client(one) as late:
             late.writer.write(b"GET /version HTTP/1.0\r\n\r\n")
             assert b"200" not in await late.rest()
+        assert one.traced(PeerRefused) == [
+            PeerRefused(0, f"the peer port is full, with {connection_limit()} connections")
+        ]
         await connections.aclose()
         async with asyncio.timeout(TIMEOUT_SECONDS):  # connections are accepted again once the others close
             while b" 200 OK" not in await get_version(one):
