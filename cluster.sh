@@ -20,29 +20,60 @@ unset PYTHONDONTWRITEBYTECODE
 say() { printf 'cluster.sh: %s\n' "$*" >&2; }
 die() { say "$*"; exit 1; }
 fits() { "$1" -c 'import sys; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1; }
+is_tested() { "$1" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info[:2] <= (3, 15))' >/dev/null 2>&1; }
 
 find_python() {
     for candidate in python3 python3.13 python3.12 python3.11 python3.14 python3.15; do
-        if fits "$candidate"; then printf '%s\n' "$candidate"; return; fi
+        if is_tested "$candidate"; then printf '%s\n' "$candidate"; return; fi
     done
-    die "Python 3.11 or newer is needed and none was found (tried python3, python3.11 to python3.15)." \
+    for candidate in python3 python3.16 python3.17 python3.18 python3.19; do
+        if fits "$candidate"; then
+            say "raftkv is tested on Python 3.11 to 3.15; trying $candidate, which is newer"
+            printf '%s\n' "$candidate"
+            return
+        fi
+    done
+    die "Python 3.11 or newer is needed and none was found (tried python3, python3.11 to python3.19)." \
         "Install one, e.g. 'apt install python3 python3-venv' or from https://www.python.org/downloads/"
+}
+
+has_stamp() { # a file, and the line that it must hold
+    line=''
+    if [ -f "$1" ]; then IFS= read -r line <"$1" || true; fi
+    [ "$line" = "$2" ]
+}
+
+# .venv links to a Python of the system, which an upgrade can replace. Another minor version does not find the
+# installed packages. Starting Python to ask is slow, so that happens only if its file has changed.
+venv_suits_python() {
+    file=$(LC_ALL=C TZ=UTC ls -inL "$python" 2>/dev/null) || return 1
+    if has_stamp "$venv/.python" "$file"; then return; fi
+    "$python" -I -c 'import os, sysconfig; os.listdir(sysconfig.get_path("purelib"))' >/dev/null 2>&1 || return 1
+    if [ -w "$venv" ]; then printf '%s' "$file" >"$venv/.python" || true; fi
 }
 
 make_venv() {
     # The scripts in a moved or copied .venv still point to the old location.
-    if fits "$python" && grep -qF "$python" "$venv/bin/pip" 2>/dev/null; then return; fi
+    if venv_suits_python && fits "$python" && grep -qF "$python" "$venv/bin/pip" 2>/dev/null; then return; fi
     base=$(find_python)
     say "making .venv with $base"
-    "$base" -m venv --clear "$venv" >&2 ||
+    "$base" -P -m venv --clear "$venv" >&2 ||
         die "$base could not make a virtual environment (on Debian and Ubuntu: apt install python3-venv)."
 }
 
+needs_compiler='failed building wheel|failed.wheel.build|could not build wheels|(c|rust|working) compiler|rust package manager'
+
 pip() { # a progress message, then pip's arguments; pip's output is shown only if it fails
     say "$1"; shift
-    "$python" -m pip --disable-pip-version-check --no-input install --quiet "$@" \
+    "$python" -P -m pip --disable-pip-version-check --no-input install --quiet "$@" \
         >"$venv/install.log" 2>&1 && return
     tail -n 5 "$venv/install.log" >&2
+    if grep -qiE "$needs_compiler" "$venv/install.log"; then
+        die "a package has no wheel for $("$python" --version) on this system, and pip could not compile it" \
+            "(log: $venv/install.log). Install a compiler and Python's headers (on Debian and Ubuntu:" \
+            "apt install build-essential python3-dev; some packages need Rust too)." \
+            "Or install a Python from 3.11 to 3.15, for which most systems have wheels, and delete $venv."
+    fi
     die "pip could not install it (log: $venv/install.log). Is the package index reachable from here?"
 }
 
@@ -55,7 +86,7 @@ install() {
     stamp=$venv/.installed-$1
     pins=$here/constraints.txt
     wanted=$(printf '%s %s' "$(cat "$here/pyproject.toml" "$here/requirements.txt" "$pins" | cksum)" "$here")
-    if [ -x "$python" ] && [ "$(cat "$stamp" 2>/dev/null)" = "$wanted" ]; then return; fi
+    if has_stamp "$stamp" "$wanted" && venv_suits_python; then return; fi
     make_venv
     pip "installing what raftkv needs" --require-hashes --requirement "$here/requirements.txt"
     pip "installing raftkv" --no-deps --no-build-isolation --editable "$here"
@@ -74,9 +105,22 @@ install() {
 
 step() { printf '\n$ %s\n' "$*"; "$@"; }
 
+lint() { # pyproject.toml says which files are the project's; --config ignores the settings of any others
+    step ruff check --config pyproject.toml
+    step ruff format --check --config pyproject.toml
+}
+
+# These tools would take a user's queue.py beside the package for Python's, so they get a directory without it.
+check_types_and_imports() (
+    mkdir -p "$venv/checks"
+    cd "$venv/checks"
+    ln -sf "$here/raftkv" "$here/pyproject.toml" .
+    step mypy
+    step lint-imports
+)
+
 quick_tests() {
-    step ruff check .
-    step ruff format --check .
+    lint
     step pytest --quick --quiet --numprocesses auto --maxprocesses 4 --dist worksteal
 }
 
@@ -89,7 +133,8 @@ checks_and_tests() { # $1 is the level: --default, --all or --long; pytest gets 
     pytest "$1" --collect-only --quiet >"$venv/compile.log" 2>&1 &
     compiling=$!
     trap 'kill "$compiling" 2>/dev/null || true' EXIT
-    for check in "ruff check ." "ruff format --check ." mypy lint-imports; do step $check; done
+    lint
+    check_types_and_imports
     wait "$compiling" || true # the real run reports collection errors
     trap - EXIT
     # tests/conftest.py decides how many workers there are, and which tests share one.
@@ -123,6 +168,9 @@ if [ "${1-}" = test ]; then
     refuse_node_flags "$@"
     cd "$here"
     PATH=$venv/bin:$PATH
+    # The user's own modules, conftest.py and pytest.ini may be here too. tests/isolation.py does the rest.
+    export PYTHONSAFEPATH=1 PYTEST_ADDOPTS="-c pyproject.toml --confcutdir=tests ${PYTEST_ADDOPTS-}"
+    unset PYTHONOPTIMIZE
     case "$*" in
         --quick) install quick; quick_tests ;;
         '') install default; checks_and_tests --default ;;

@@ -198,11 +198,12 @@ def prepare_checkout(directory: Path) -> None:
         shutil.copy(ROOT / name, directory / name)
     scripts = directory / ".venv" / "bin"
     scripts.mkdir(parents=True)
-    (scripts / "python").symlink_to(sys.executable)
+    (scripts / "python").write_text(f'#!/bin/sh\nexec "{sys.executable}" "$@"\n')
+    (scripts / "python").chmod(0o755)
     for tool in ("etcdctl", "etcdutl"):
         (scripts / tool).symlink_to(Path(bundled_etcd()).with_name(tool))
     command = scripts / "raftkv"
-    command.write_text(f'#!/bin/sh\nPYTHONPATH="{ROOT}" exec "{sys.executable}" -m raftkv "$@"\n')
+    command.write_text(f'#!/bin/sh\nexec "{sys.executable}" -m raftkv "$@"\n')
     command.chmod(0o755)
     project = b"".join((directory / name).read_bytes() for name in installed_from)
     sums = subprocess.run(["cksum"], input=project, capture_output=True, check=True).stdout.decode()

@@ -1,0 +1,108 @@
+"""How ``cluster.sh`` chooses a Python and keeps ``.venv`` working, with scripts in place of the Pythons."""
+
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.checkout import ROOT
+
+pytestmark = pytest.mark.slow
+
+FAKE_PYTHON = """#!/bin/sh
+echo "$*" >>"$HOME/calls"
+case "$*" in
+    --version) echo "Python 3.MINOR.0" ;;
+    *version_info*) exec "$REAL_PYTHON" -I -S -c "import sys; sys.version_info = (3, MINOR, 0); $2" ;;
+    *purelib*) [ -d "$VENV/lib/python3.MINOR" ] ;;
+    *'-m venv'*)
+        rm -rf "$VENV"
+        mkdir -p "$VENV/bin" "$VENV/lib/python3.MINOR"
+        ln -s "$0" "$VENV/bin/python"
+        echo "#!$VENV/bin/python" >"$VENV/bin/pip" ;;
+    *'-m pip'*)
+        if [ -n "$PIP_ERROR" ]; then echo "$PIP_ERROR"; exit 1; fi
+        printf '#!/bin/sh\\necho installed for 3.MINOR\\n' >"$VENV/bin/raftkv"
+        chmod +x "$VENV/bin/raftkv" ;;
+esac
+"""
+
+
+class Machine:
+    """A checkout, and a PATH with only the Pythons that a test installs."""
+
+    def __init__(self, home):
+        self.home = home
+        self.checkout = home / "raftkv-main (1)"
+        self.checkout.mkdir()
+        for name in ("cluster.sh", "pyproject.toml", "requirements.txt", "constraints.txt"):
+            shutil.copy(ROOT / name, self.checkout)
+        for name in ("cat", "chmod", "cksum", "dirname", "grep", "ln", "ls", "mkdir", "rm", "tail"):
+            (home / name).symlink_to(shutil.which(name))
+
+    def install(self, name, minor):
+        new = self.home / "new"
+        new.write_text(FAKE_PYTHON.replace("MINOR", str(minor)))
+        new.chmod(0o755)
+        new.replace(self.home / name)
+
+    def run(self, pip_error=""):
+        (self.home / "calls").write_text("")
+        variables = {"PATH": self.home, "HOME": self.home, "VENV": self.checkout / ".venv"}
+        variables |= {"REAL_PYTHON": sys.executable, "PIP_ERROR": pip_error}
+        command = [self.checkout / "cluster.sh", "version"]
+        return subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
+
+
+@pytest.fixture
+def machine(tmp_path):
+    return Machine(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("pythons", "chosen"),
+    [
+        ({"python3": 15, "python3.13": 13}, 15),
+        ({"python3": 16, "python3.14": 14}, 14),
+        ({"python3": 16}, 16),
+        ({"python3": 9, "python3.17": 17}, 17),
+    ],
+)
+def test_a_claimed_python_is_preferred_and_a_newer_one_is_tried(machine, pythons, chosen):
+    for name, minor in pythons.items():
+        machine.install(name, minor)
+    assert machine.run().stdout == f"installed for 3.{chosen}\n"
+
+
+@pytest.mark.parametrize(("minor", "is_rebuilt"), [(12, False), (13, True)])
+def test_only_another_minor_version_rebuilds_the_environment(machine, minor, is_rebuilt):
+    machine.install("python3", 12)
+    machine.run()
+    machine.run()
+    machine.install("python3", minor)
+    done = machine.run()
+    assert (done.stdout, "installing" in done.stderr) == (f"installed for 3.{minor}\n", is_rebuilt)
+
+
+def test_an_ordinary_call_starts_no_python_of_its_own(machine):
+    machine.install("python3", 12)
+    for _ in range(3):
+        assert machine.run().returncode == 0
+    assert (machine.home / "calls").read_text() == ""
+
+
+@pytest.mark.parametrize(
+    ("error", "needs_compiler"),
+    [
+        ("ERROR: Failed building wheel for cffi", True),
+        ("Cargo, the Rust package manager, is not installed or is not on PATH.", True),
+        ("ERROR: No matching distribution found for cffi (from /home/compilers/requirements.txt)", False),
+    ],
+)
+def test_a_failed_installation_names_its_cause(machine, error, needs_compiler):
+    machine.install("python3", 16)
+    done = machine.run(error)
+    assert done.returncode == 1
+    assert ("Install a compiler" in done.stderr) == needs_compiler
+    assert ("package index" in done.stderr) != needs_compiler
