@@ -8,10 +8,10 @@ from functools import cache
 from pathlib import Path
 
 import pytest
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, find, settings, strategies
 
 from raftkv.platform import usable_cores
-from tests import examples, guardian, levels, libraries, programs
+from tests import examples, guardian, isolation, levels, libraries, programs
 from tests.levels import TESTS, Level
 from tests.programs import SKIP_PREFIX, how_to_install
 
@@ -43,7 +43,17 @@ SOURCE_READERS = ("test_tidy.py", "test_seam.py")
 YOUNG_OBJECTS = 20_000
 """New objects between garbage collections. Python 3.11's 700 would cost a tenth of the tests' time."""
 
+DEPRECATIONS = ("DeprecationWarning", "PendingDeprecationWarning", "FutureWarning")
+"""Warnings that are errors only in CI, since a user may have a newer Python or library than CI has."""
+
+FORK_WITH_THREADS = "This process .* is multi-threaded"
+"""A worker of pytest has threads. The commands that fork have none, as ``test_learn.py`` checks."""
+
 _skip_reasons: dict[str, str] = {}
+
+
+def is_ci():
+    return os.environ.get("CI") == "true"
 
 
 def pytest_addoption(parser):
@@ -65,7 +75,10 @@ def pytest_xdist_auto_num_workers():
 
 def pytest_configure(config):
     gc.set_threshold(YOUNG_OBJECTS)
-    forget_cluster_settings()
+    if not is_ci():
+        for category in DEPRECATIONS:
+            config.addinivalue_line("filterwarnings", f"default::{category}")
+    config.addinivalue_line("filterwarnings", f"ignore:{FORK_WITH_THREADS}:DeprecationWarning")
     examples.load_profile(long=config.getoption("--long"))
     programs.are_allowed = levels.level_of(config) in (Level.ALL, Level.LONG)
     # A background job ignores SIGINT, and would pass that on to the processes that tests start.
@@ -73,11 +86,10 @@ def pytest_configure(config):
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-def forget_cluster_settings():
-    """Keep the settings of a developer's own cluster from the members and clients that tests start."""
-    for name in list(os.environ):
-        if name.startswith(("ETCD_", "ETCDCTL_", "RAFTKV_")) and name != "RAFTKV_TEST_ETCD":
-            del os.environ[name]
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection():
+    """Isolate this process. By now pytest has chosen its colours, and has started its workers."""
+    isolation.isolate_process()
 
 
 def pytest_ignore_collect(collection_path, config):
@@ -99,6 +111,8 @@ def pytest_collection_modifyitems(config, items):
 
 def pytest_collection_finish():
     """Keep the collected tests out of garbage collection, where each full pass would visit them all."""
+    # On its first use, Hypothesis looks for the owner of its random generator, and warns if that is frozen.
+    find(strategies.none(), lambda _: True, settings=settings(database=None))
     gc.collect()
     gc.freeze()
 
@@ -141,9 +155,10 @@ def end_with_parent():
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _hide_reference_etcd():
-    """The tests read this variable when they are imported. A member would warn that it is unknown."""
-    os.environ.pop("RAFTKV_TEST_ETCD", None)
+def _working_directory(tmp_path_factory):
+    """Keep the tests away from the directory in which pytest was started."""
+    with isolation.working_in(tmp_path_factory.mktemp("cwd")):
+        yield
 
 
 @pytest.fixture(scope="session")
@@ -181,7 +196,7 @@ def pytest_collectreport(report):
 
 def forbidden_skips():
     """Return the skipped tests that fail a run in CI."""
-    if os.environ.get("CI") != "true":
+    if not is_ci():
         return []
     return sorted(test for test, reason in _skip_reasons.items() if not reason.startswith(ALLOWED_SKIP))
 

@@ -27,7 +27,6 @@ def test_missing_program_skips_its_test_and_fails_only_in_ci(tmp_path, ci, exit_
     test.write_text(f"from tests.programs import require\ndef test_page(): require({package!r})\n")
     result = subprocess.run(
         [sys.executable, "-m", "pytest", "-p", "tests.conftest", "--rootdir", tmp_path, test],
-        cwd=ROOT,
         env=os.environ | {"PATH": str(tmp_path), "KUBEBUILDER_ASSETS": "", "CI": ci},
         capture_output=True,
         text=True,
@@ -53,9 +52,7 @@ def test_the_two_runs_of_ci_have_each_test_once(tmp_path):
     def selected(*options):
         command = [sys.executable, "-m", "pytest", "-p", "tests.conftest", "-c", ROOT / "pyproject.toml"]
         command += ["--confcutdir", tmp_path]  # or pytest searches directories that other tests are deleting
-        output = subprocess.check_output(
-            [*command, "--collect-only", "-q", *options, tests], cwd=ROOT, text=True
-        )
+        output = subprocess.check_output([*command, "--collect-only", "-q", *options, tests], text=True)
         return re.findall(r"::test_(\w+)", output)
 
     assert selected("--default") == ["quick", "medium"]

@@ -34,7 +34,7 @@ def run_pytest(directory, *arguments, **variables):
     done = subprocess.run(
         [sys.executable, "-P", "-c", WITHOUT_LIBRARIES, *arguments],
         cwd=directory,
-        env=os.environ | {"PYTHONPATH": str(ROOT), "CI": ""} | variables,
+        env=os.environ | {"CI": ""} | variables,
         capture_output=True,
         text=True,
         check=False,
@@ -87,7 +87,7 @@ def test_a_misspelt_import_is_an_error(run):
 
 
 def test_the_default_tests_are_collected_without_the_optional_libraries():
-    code, output = run_pytest(ROOT, "--collect-only", "-qq", "-p", "no:cacheprovider")
+    code, output = run_pytest(ROOT, "--confcutdir=tests", "--collect-only", "-qq", "-p", "no:cacheprovider")
     assert code == 0 and "pip install -e '.[dev]'" in output, output[-3000:]
 
 
@@ -100,3 +100,39 @@ def test_it(): assert not os.environ.keys() & {names}
 """
     code, output = run(source, **dict.fromkeys(names, "1"))
     assert code == 0, output
+
+
+def test_the_users_directory_and_shell_do_not_reach_the_tests(run, tmp_path):
+    (tmp_path / ".raftkv").mkdir()
+    names = ("FORCE_COLOR", "COLUMNS", "http_proxy", "ALL_PROXY")
+    source = f"""
+import os
+def test_it():
+    assert not os.path.exists(".raftkv")
+    assert not os.environ.keys() & {names}
+    assert os.environ["npm_config_proxy"]
+    open("written", "w").close()
+"""
+    code, output = run(source, **dict.fromkeys(names, "1"))
+    assert code == 0, output
+    assert not (tmp_path / "written").exists()
+
+
+@pytest.mark.parametrize(
+    ("category", "ci", "exit_code"),
+    [("DeprecationWarning", "", 0), ("DeprecationWarning", "true", 1), ("RuntimeWarning", "", 1)],
+)
+def test_a_deprecation_fails_only_in_ci(run, category, ci, exit_code):
+    code, output = run(f"import warnings\ndef test_it(): warnings.warn('old', {category})", CI=ci)
+    assert code == exit_code, output
+
+
+def test_lint_covers_new_files_of_the_project_and_none_of_the_user(tmp_path):
+    ours = ["README.md", "bench/new.py", "docs/new.md", "raftkv/new/new.py", "tests/new.py"]
+    for name in (*ours, "ex02_vote.py", "notes.md", "mine/README.md", "mine/tests/test_it.py"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text("x=1\n" if name.endswith(".py") else "```python\nx=1\n```\n")
+    shutil.copy(ROOT / "pyproject.toml", tmp_path)
+    subprocess.run([sys.executable, "-m", "ruff", "format", "--no-cache"], cwd=tmp_path, check=True)
+    formatted = [path for path in tmp_path.rglob("*.*") if "x = 1" in path.read_text(encoding="utf-8")]
+    assert sorted(formatted) == [tmp_path / name for name in ours]

@@ -435,3 +435,12 @@ def test_a_long_check_shows_its_progress(workspace):
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout.startswith("RIGHT")
     assert "\n1 of " in done.stderr and done.stderr.endswith(" random runs passed\n")
+
+
+def test_a_check_forks_without_a_warning(workspace: Path) -> None:
+    """From 3.12 on, Python warns of a fork in a process with threads."""
+    (workspace / "ex02_vote.py").write_bytes(VOTES_TWICE.read_bytes())
+    command = [sys.executable, "-W", "always::DeprecationWarning", "-m", "raftkv", "learn", "check", "2"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout.split()[0]) == (1, "WRONG")
+    assert "fork" not in done.stderr

@@ -22,11 +22,9 @@ SECONDS = 40
 
 
 def environment(**variables: str) -> dict[str, str]:
-    """Return this process's environment without a developer's raftkv settings, plus ``variables``."""
-    kept = {
-        name: value for name, value in os.environ.items() if not name.startswith(("RAFTKV_", "PYTHONOPT"))
-    }
-    return {**kept, "PYTHONPATH": str(ROOT), **variables}
+    """Return this process's environment without raftkv's settings, plus ``variables``."""
+    kept = {name: value for name, value in os.environ.items() if not name.startswith("RAFTKV_")}
+    return kept | variables
 
 
 class Started(NamedTuple):

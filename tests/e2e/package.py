@@ -14,6 +14,12 @@ from tests.cli.command import ROOT
 
 NAME = f"raftkv-{raftkv.__version__}"
 
+TOP_LEVEL_FILES = (
+    *("CHANGELOG.md", "CONTRIBUTING.md", "LICENSE", "MANIFEST.in", "README.md", "SECURITY.md"),
+    *("cluster.sh", "constraints.txt", "mkdocs.yml", "pyproject.toml", "requirements.txt"),
+)
+"""The project's own files at the root of a checkout, where its user keeps files too."""
+
 
 class Built(NamedTuple):
     """The output of ``python -m build``."""
@@ -45,9 +51,11 @@ def built(tmp_path_factory: pytest.TempPathFactory, long: bool) -> Built:
     Without ``--long``, the thousand files of tests and benchmarks are left out.
     """
     directory = tmp_path_factory.mktemp("package")
-    unwanted = [".*", "__pycache__", "*.egg-info", "build", "dist"]
-    unwanted += [] if long else ["tests", "bench"]
-    shutil.copytree(ROOT, directory / "checkout", ignore=shutil.ignore_patterns(*unwanted))
+    unwanted = shutil.ignore_patterns(".*", "__pycache__")
+    for name in ("raftkv", "docs", *(("tests", "bench") if long else ())):
+        shutil.copytree(ROOT / name, directory / "checkout" / name, ignore=unwanted)
+    for name in TOP_LEVEL_FILES:
+        shutil.copy(ROOT / name, directory / "checkout")
     run(
         sys.executable,
         "-m",

@@ -9,7 +9,6 @@ from pathlib import Path
 from raftkv.lab.cluster import launcher
 from raftkv.lab.cluster.launcher import MemberChild, MemberConfig
 
-ROOT = Path(__file__).parents[2]
 HOST = "127.0.0.1"
 START_SECONDS = 60.0
 MIB = 1 << 20
@@ -92,7 +91,7 @@ class Processes:
 
 
 def environment() -> dict[str, str]:
-    return launcher.environment(os.environ) | {"PYTHONPATH": str(ROOT)}
+    return launcher.environment(os.environ)
 
 
 def now() -> float:

@@ -44,7 +44,7 @@ def site(tmp_path_factory):
     require("npm")
     directory = tmp_path_factory.mktemp("manual") / "any" / "path"
     done = subprocess.run(
-        [sys.executable, "-m", "mkdocs", "build", "--strict", "--site-dir", str(directory)],
+        [sys.executable, "-P", "-m", "mkdocs", "build", "--strict", "--site-dir", str(directory)],
         cwd=ROOT,
         env=os.environ | {"NO_MKDOCS_2_WARNING": "1"},  # a notice about MkDocs itself
         capture_output=True,

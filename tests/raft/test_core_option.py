@@ -16,7 +16,8 @@ SUBCLASS = "from raftkv.raft.core import Raft\n\nclass MyRaft(Raft):\n    pass\n
 
 
 def pytest_on(core: str, *options: str, where: str = "tests/raft") -> "subprocess.CompletedProcess[str]":
-    command = [sys.executable, "-m", "pytest", where, "-p", "no:cacheprovider", f"--core={core}", *options]
+    command = [sys.executable, "-P", "-m", "pytest", where, "--confcutdir=tests", "-p", "no:cacheprovider"]
+    command += [f"--core={core}", *options]
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=120)
 
 

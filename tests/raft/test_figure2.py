@@ -60,9 +60,9 @@ CLAIMS = [
 def test_figure2_core_passes_the_tests_of_basic_raft() -> None:
     """None of the listed tests may be deselected for a missing feature."""
     core = f"{HERE.parent.parent}/raftkv/raft/figure2.py:Figure2"
-    command = [sys.executable, "-m", "pytest", str(HERE / "test_paper.py"), f"--core={core}", "-rA"]
+    command = [sys.executable, "-P", "-m", "pytest", str(HERE / "test_paper.py"), f"--core={core}", "-rA"]
     run = subprocess.run(
-        [*command, "--tb=no", "-p", "no:cacheprovider"],
+        [*command, "--tb=no", "--confcutdir=tests", "-p", "no:cacheprovider"],
         cwd=HERE.parent.parent,
         capture_output=True,
         text=True,

@@ -11,9 +11,7 @@ import time
 import urllib.error
 import urllib.request
 from contextlib import contextmanager, suppress
-from pathlib import Path
 
-import raftkv
 from raftkv.lab.cluster import free_ports
 
 TIMEOUT_SECONDS = 60
@@ -22,8 +20,7 @@ ALL_KEYS = {"key": "AA==", "range_end": "AA=="}
 
 
 def environment():
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("RAFTKV_")}
-    return kept | {"PYTHONPATH": str(Path(raftkv.__file__).parents[1])}
+    return {name: value for name, value in os.environ.items() if not name.startswith("RAFTKV_")}
 
 
 def run(directory, *arguments, exit_codes=(0,), stdin=""):

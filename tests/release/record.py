@@ -54,7 +54,8 @@ def main(version, *names):
         with TemporaryDirectory() as release:
             check_out_release(version, Path(release))
             command = [sys.executable, "-m", "tests.release.record", version, *names]
-            subprocess.run(command, cwd=release, env=os.environ | {"PYTHONPATH": str(ROOT)}, check=True)
+            path = os.pathsep.join((release, str(ROOT)))
+            subprocess.run(command, cwd=release, env=os.environ | {"PYTHONPATH": path}, check=True)
         return
     fixtures = FIXTURES / version
     fixtures.mkdir(exist_ok=True)

@@ -1,7 +1,6 @@
 """``raftkv.testing``: clusters for users' tests, and their cleanup."""
 
 import asyncio
-import os
 import signal
 import subprocess
 import sys
@@ -12,7 +11,6 @@ import pytest
 from raftkv.client import NoAnswer
 from raftkv.lab.cluster.processes import wait_until
 from raftkv.testing import LocalCluster
-from tests.checkout import ROOT
 
 pytestmark = pytest.mark.slow
 
@@ -33,7 +31,6 @@ os.kill(os.getpid(), signal.SIGKILL)
 def test_members_are_stopped_after_the_test_process_is_killed() -> None:
     done = subprocess.run(
         [sys.executable, "-c", LEAVES_A_CLUSTER],
-        env={**os.environ, "PYTHONPATH": str(ROOT)},
         capture_output=True,
         text=True,
         timeout=SECONDS,

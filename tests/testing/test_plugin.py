@@ -11,7 +11,7 @@ import pytest
 from raftkv.lab.cluster.status import ClusterView
 from raftkv.testing import BlockingCluster, LocalCluster
 from raftkv.testing.fixture_cluster import FixtureCluster
-from tests.testing.examples import ROOT, examples
+from tests.testing.examples import examples
 
 pytestmark = pytest.mark.slow
 
@@ -70,7 +70,7 @@ def test_fixtures_and_documented_tests_work_under_xdist(tmp_path, workers):
             f"-n{workers}",
         ],
         cwd=tmp_path,
-        env=environment | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
+        env=environment | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
         capture_output=True,
         text=True,
         timeout=300,

@@ -26,6 +26,13 @@ from tests.lab.sim.pythons import Python, installed_pythons, this_python, versio
 
 ROOT = Path(__file__).parents[2]
 
+START = (
+    f"import runpy, sys; sys.path.append({str(ROOT)!r}); "
+    "runpy.run_module('tests.tools.digests', run_name='__main__')"
+)
+"""Runs this module in a Python that has not installed raftkv. A user's files in the checkout come last."""
+
+
 SHORT_SECONDS = 4.0
 """The time in seconds at which a shortened run heals."""
 
@@ -52,11 +59,10 @@ def digest_of(seed: int, *, short: bool = True) -> str:
 
 def digests_elsewhere(python: Python, seeds: range, hash_seed: int, *, short: bool = True) -> list[str]:
     """Run the seeds in a subprocess and return its lines."""
-    command = [python.executable, "-m", "tests.tools.digests", f"{seeds.start}..{seeds.stop}"]
+    command = [python.executable, "-P", "-c", START, f"{seeds.start}..{seeds.stop}"]
     environment = {**python.environment(), "PYTHONHASHSEED": str(hash_seed)}
     done = subprocess.run(
         [*command, *(["--short"] * short)],
-        cwd=ROOT,
         env=environment,
         capture_output=True,
         text=True,

@@ -165,15 +165,15 @@ def objects_of(ledger: Ledger) -> int:
 
 
 def test_ledger_memory_is_bounded() -> None:
-    """Ten times as many entries and reads do not make the ledger larger."""
+    """Thousands of further entries and reads do not make the ledger larger."""
     _, member = single_leader()
-    run_for(member, 500)
+    run_for(member, 1500)  # beyond the small integers, which are shared objects: up to 1,024 in Python 3.15
     ledger = member._observer.ledger
     before = objects_of(ledger)
     run_for(member, 5000)
     assert objects_of(ledger) <= before + 2 * WINDOW
     record = ledger.members[1]
-    assert len(record.log) == len(record.disk) == len(ledger.committed) == 5502
+    assert len(record.log) == len(record.disk) == len(ledger.committed) == 6502
     for known in (record.log, record.disk, ledger.committed):
         assert WINDOW <= len(known) - known.start <= 2 * WINDOW
     assert len(ledger.read_floors) <= WINDOW

@@ -37,12 +37,11 @@ asyncio.run(main())
 async def test_a_killed_process_loses_nothing_that_it_acknowledged(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    root = Path(__file__).parents[3]
     monkeypatch.chdir(tmp_path)
     acknowledged = 1
     for saves in (5, 40, 11):
         saver = await asyncio.create_subprocess_exec(
-            sys.executable, "-c", SAVER, stdout=asyncio.subprocess.PIPE, env={"PYTHONPATH": str(root)}
+            sys.executable, "-c", SAVER, stdout=asyncio.subprocess.PIPE
         )
         assert saver.stdout is not None
         for _ in range(saves):
