@@ -2,6 +2,6 @@
 
 from raftkv import _moved
 
-__version__ = "0.9.0"
+__version__ = "0.9.1"
 
 _moved.install()

@@ -60,6 +60,7 @@ KNOWN = {
     "0.6.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
     "0.7.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
     "0.8.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
+    "0.9.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
 }
 *_, LATEST = RELEASES
 

@@ -23,6 +23,7 @@ RELEASES = {
     "0.6.0": "20bfb7e5",
     "0.7.0": "25be3d71",
     "0.8.0": "99380232",
+    "0.9.0": "0daf91fe",
 }
 """The commit of each released version."""
 

@@ -28,6 +28,7 @@ from raftkv.lab.sim.scenario import parse_scenario
 from raftkv.raft import make_core
 from tests.release.harness import (
     ALL_KEYS,
+    COMMAND,
     Api,
     b64,
     environment,
@@ -191,6 +192,13 @@ def write_backup(directory):
 def write_etcd_backup(directory):
     with filled_member(directory) as api:
         run(directory, "snapshot", "save", "backup.snap", "--format", "etcd", *as_root(api))
+    shutil.rmtree(directory / "data")
+
+
+def write_downloaded_backup(directory, form):
+    """The body of the snapshot route's response, as curl saves it."""
+    with filled_member(directory) as api, api.open("POST", f"/v3/maintenance/snapshot?format={form}") as body:
+        (directory / "backup.snap").write_bytes(body.read())
     shutil.rmtree(directory / "data")
 
 
@@ -478,6 +486,29 @@ def write_chaos_run(directory):
     run(directory, "chaos", "run", *flags, "--out", "run", exit_codes=(0, 7))
 
 
+def write_interrupted_run(directory):
+    """A run of the workload ``mixed`` that SIGTERM stopped after a few seconds."""
+    flags = ("--workload", "mixed", "--faults", "clock", "--clients", "10", "--seed", "7", "--out", "run")
+    with subprocess.Popen(
+        [*COMMAND, "chaos", "run", *flags], cwd=directory, env=environment(), stderr=subprocess.PIPE
+    ) as process:
+        assert any(re.match(rb" +[1-9]\d* s ", line) for line in process.stderr)
+        process.terminate()
+        process.communicate()
+
+
+def read_interrupted_run(directory):
+    summary = run(directory, "chaos", "check", "run", exit_codes=(1,))
+    assert "aborted: interrupted" in summary
+    (result,) = json.loads(run(directory, "chaos", "check", "run", "--json", exit_codes=(1,)))
+    return {
+        "verdict": result["verdict"],
+        "figures": result["figures"],
+        "operations": (directory / "run/operations.jsonl").read_bytes().count(b"\n"),
+        "files": dict.fromkeys(sorted(path.name for path in (directory / "run").iterdir())),
+    }
+
+
 def write_chaos_story(directory):
     """A failed run of nodes with a planted bug: its story, its steps, the broken rule and the messages."""
     from tests.lab.chaos.nemesis.virtual_nodes import virtual_run
@@ -670,6 +701,8 @@ KINDS = {
     "backup": (write_backup, read_backup),
     "restored-directory": (write_restored_directory, read_restored_directory),
     "etcd-backup": (write_etcd_backup, read_backup),
+    "downloaded-backup": (partial(write_downloaded_backup, form="raftkv"), read_backup),
+    "downloaded-etcd-backup": (partial(write_downloaded_backup, form="etcd"), read_backup),
     "forced-directory": (write_forced_directory, read_restored_directory),
     "separate-wal": (write_separate_wal, read_separate_wal),
     "moved-wal": (write_moved_wal, read_moved_wal),
@@ -684,6 +717,7 @@ KINDS = {
     "export": (write_export, read_export),
     "chaos-run": (write_chaos_run, read_chaos_run),
     "chaos-story": (write_chaos_story, read_chaos_story),
+    "interrupted-run": (write_interrupted_run, read_interrupted_run),
     "scenarios": (write_scenarios, read_scenarios),
     "schedules": (write_schedules, read_schedules),
     "core-records": (write_core_records, read_core_records),

@@ -13,6 +13,7 @@ pytestmark = pytest.mark.e2e
 
 
 MOVES = ("moved-cluster", "committed-move", "uncommitted-move")
+DOWNLOADS = ("downloaded-backup", "downloaded-etcd-backup")
 
 UNCHANGED = {
     "0.2.0": ("backup", "chaos-run", "core-records", "course", "export"),
@@ -28,6 +29,7 @@ UNCHANGED = {
     "0.6.0": tuple(files.KINDS.keys() - {"kit"}),
     "0.7.0": tuple(files.KINDS.keys() - {"chaos-run", *MOVES}),
     "0.8.0": tuple(files.KINDS.keys() - {"chaos-run", "chaos-story", "restored-cluster", "moved-wal"}),
+    "0.9.0": tuple(files.KINDS.keys() - {"chaos-story", "interrupted-run", *DOWNLOADS}),
 }
 """Kinds of files that have the format of the release before. Only ``--long`` reads both."""
 
@@ -38,6 +40,7 @@ BY_DEFAULT = files.KINDS.keys() - {
     "excluded-directories",
     "kit",
     "chaos-story",
+    "interrupted-run",
     "restored-cluster",
     "moved-wal",
     *MOVES,
@@ -102,7 +105,7 @@ def test_released_data_survives_writes_and_a_snapshot_of_this_version(name, tmp_
 
 
 @pytest.mark.smoke
-@pytest.mark.parametrize("name", fixtures("backup", *DIRECTORIES))
+@pytest.mark.parametrize("name", fixtures("backup", *DOWNLOADS, *DIRECTORIES))
 def test_the_recorded_content_is_what_was_written(name, tmp_path):
     """Guards against a reader that returns too little, under both versions."""
     store = extract(name, tmp_path)["store"]
