@@ -285,7 +285,9 @@ def client_subcommand(
     **options: Any,
 ) -> Any:
     """Add a subcommand that takes the client options, in any position, and return its parser."""
-    return subcommand(subparsers, name, summary, run, *parents, _CLIENT, intermixed=True, **options)
+    parser = subcommand(subparsers, name, summary, run, *parents, _CLIENT, intermixed=True, **options)
+    parser.set_defaults(is_client=True)
+    return parser
 
 
 def nested(subparsers: Any, name: str, summary: str, details: str = "") -> Any:

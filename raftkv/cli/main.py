@@ -7,6 +7,7 @@ import signal
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import pairwise
 
 from raftkv.cli.connection import (
@@ -14,6 +15,7 @@ from raftkv.cli.connection import (
     find_layout,
     given_endpoints,
     local_layout,
+    options_for_hint,
     resolve_output_options,
 )
 from raftkv.cli.encoding import escape_controls
@@ -21,7 +23,7 @@ from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.output import discard_stdout, print_json
 from raftkv.cli.parser import build_parser
 from raftkv.errors import RaftKvError
-from raftkv.platform.console import prepare_streams, quote
+from raftkv.platform.console import hint_options, prepare_streams, quote
 
 _ADVICE_BY_MESSAGE = (
     (
@@ -33,7 +35,7 @@ _ADVICE_BY_MESSAGE = (
     ("no leader|leader changed", "check which members are running and connected: {status}"),
     ("request timed out|deadline exceeded", "a majority of the members may be down or partitioned: {status}"),
     ("future revision", "that revision does not exist yet; `get -w fields` shows the current revision"),
-    ("database space exceeded", "free space: {compaction}, then {defrag}, then {disarm}"),
+    ("database space exceeded", "free space: {free_space}"),
     ("corrupt cluster", "the members' data differs: compare it with {hashkv}, and remove the outlier"),
     ("too many operations", "the txn has more operations than the members' --max-txn-ops allows"),
     ("unhealthy cluster", "enough voters must have been connected for a few seconds: {status}"),
@@ -41,12 +43,10 @@ _ADVICE_BY_MESSAGE = (
 """Patterns of server errors, each with its advice. Placeholders are keys of ``_SUGGESTED_COMMANDS``."""
 
 _SUGGESTED_COMMANDS = {
-    "status": "endpoint status --cluster -w table",
-    "compaction": "compaction REVISION",
-    "defrag": "defrag --cluster",
-    "disarm": "alarm disarm",
-    "hashkv": "endpoint hashkv --cluster",
-    "root": "user add root",
+    "status": ["endpoint status --cluster -w table"],
+    "free_space": ["compaction REVISION", "defrag --cluster", "alarm disarm"],
+    "hashkv": ["endpoint hashkv --cluster"],
+    "root": ["user add root"],
 }
 
 
@@ -72,6 +72,11 @@ def _requests_json(words: Sequence[str]) -> bool:
 def run_command_line(parser: argparse.ArgumentParser, words: Sequence[str]) -> int:
     """Parse and run a command line; return its exit code. Raises SystemExit for help and usage errors."""
     arguments = parser.parse_args(words)
+    with hint_options(partial(options_for_hint, arguments)):
+        return _run(arguments)
+
+
+def _run(arguments: argparse.Namespace) -> int:
     code: int = Exit.OK
     try:
         resolve_output_options(arguments)
@@ -137,11 +142,9 @@ def _cluster_state(error: Exception, arguments: argparse.Namespace) -> str:
 
 def advice_for(error: Exception) -> str:
     """Return advice on what to do about an error, or "" if there is none to add."""
-    from raftkv.lab.cluster.errors import (
-        command_hint,  # imported late: a command that succeeds may not need the lab
-    )
+    # Imported late: a command that succeeds may not need the lab.
+    from raftkv.lab.cluster.errors import command_hint
 
-    commands = {name: command_hint(words) for name, words in _SUGGESTED_COMMANDS.items()}
     match type(error).__name__:
         case "Unreachable" if "certificate" in str(error) or "TLS" in str(error):
             return ""  # a server is listening, so starting a cluster would not help
@@ -153,7 +156,7 @@ def advice_for(error: Exception) -> str:
             file = quote(getattr(error, "path", "FILE"))
             return f"to write its keys to a running cluster: {command_hint(f'import {file}')}"
         case "NoAnswer":
-            return f"the member may be busy or paused: {commands['status']}; or raise --command-timeout"
+            return _with_commands("the member may be busy or paused: {status}; or raise --command-timeout")
         case "OutcomeUnknown":
             return "read the affected keys to see whether the write took effect before you retry it"
         case "LeaseNotFound":
@@ -165,4 +168,11 @@ def advice_for(error: Exception) -> str:
             return f"the oldest available revision is {oldest}" if oldest else "use a newer revision"
     text = str(error) if isinstance(error, RaftKvError) else ""
     found = (advice for pattern, advice in _ADVICE_BY_MESSAGE if re.search(pattern, text))
-    return next(found, "").format(**commands)
+    return _with_commands(next(found, ""))
+
+
+def _with_commands(advice: str) -> str:
+    """Replace each placeholder with its ``_SUGGESTED_COMMANDS``."""
+    from raftkv.lab.cluster.errors import command_hints
+
+    return re.sub(r"{(\w+)}", lambda key: ", then ".join(command_hints(*_SUGGESTED_COMMANDS[key[1]])), advice)

@@ -4,7 +4,7 @@ No parser module imports a handler; see ``LazyHandler``.
 """
 
 import argparse
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
 from raftkv import __version__
@@ -81,6 +81,23 @@ GROUPS = (_LOCAL, _FAULTS, _KUBE, _KEYS, _ADMIN, _SERVER, _LAB, _COURSE, _TOOLS)
 
 ALIASES = ("test",)
 """Subcommands that are another spelling of one in ``GROUPS``. The overview and the manual leave them out."""
+
+
+def cluster_flags(words: Sequence[str]) -> tuple[str, ...]:
+    """Return which of ``--data``, ``--user`` and ``--endpoints`` the subcommand in ``words`` takes.
+
+    Asking its parser would make a command import the parsers of its hints. A test compares the two.
+    """
+    match words:
+        case ["demo", *_] | ["snapshot", "restore", *_] | ["history", "check", *_]:
+            return ()
+        case ["wal", *_] | ["snapshot", "take", *_]:
+            return ("--data",)
+        case ["status" | "top" | "log" | "doctor", *_]:
+            return ("--data", "--user")
+    if words[0] in (*_KEYS.names, *_ADMIN.names, "shell"):
+        return ("--data", "--user", "--endpoints")
+    return ("--data",) if words[0] in _LOCAL.names + _FAULTS.names + _KUBE.names else ()
 
 
 def build_parser(first: str = "", *, as_json: bool = False) -> Parser:

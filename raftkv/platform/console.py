@@ -3,10 +3,11 @@
 import codecs
 import io
 import os
+import re
 import shlex
 import sys
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -95,6 +96,39 @@ def split(text: str) -> list[str]:
     words.commenters = ""
     words.escape = ""
     return list(words)
+
+
+HintOptions = Callable[[Sequence[str], Sequence[Sequence[str]]], dict[str, str]]
+"""Function from the words of a suggested command, and of all commands on its line, to flags and values."""
+
+_hint_options: list[HintOptions] = []  # not a ContextVar, because worker threads build hints too
+
+
+@contextmanager
+def hint_options(choose: HintOptions) -> Iterator[None]:
+    """Context manager within which ``with_hint_options`` adds the options that ``choose`` returns."""
+    _hint_options.append(choose)
+    try:
+        yield
+    finally:
+        _hint_options.remove(choose)
+
+
+def with_hint_options(commands: Sequence[str]) -> list[str]:
+    """Return the commands of one line of advice, each with the options that it lacks, before any ``--``."""
+    if not _hint_options:
+        return list(commands)
+    line = [re.findall(r"""(?:'[^']*'|"[^"]*"|[^ ])+""", text) for text in commands]  # keeps the quotes
+    completed = []
+    for words in line:
+        end = words.index("--") if "--" in words else len(words)
+        added = [
+            f"{flag}{'=' if value.startswith('-') else ' '}{quote(value)}" if value else flag
+            for flag, value in _hint_options[-1](words[:end], line).items()
+            if all(word.partition("=")[0] != flag for word in words[:end])
+        ]
+        completed.append(" ".join([*words[:end], *added, *words[end:]]))
+    return completed
 
 
 @contextmanager

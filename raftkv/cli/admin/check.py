@@ -26,7 +26,9 @@ from raftkv.cli.transport import Connection, ConnectionOptions, parse_endpoint
 from raftkv.client import SyncClient
 from raftkv.client.keys import prefix_of
 from raftkv.errors import ConfigError, RaftKvError
+from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.serving import serving_pid
+from raftkv.platform import console
 from raftkv.platform.workers import context as worker_context
 from raftkv.tls.trust import Tls
 
@@ -172,8 +174,9 @@ def _scratch_prefix(arguments: argparse.Namespace) -> Iterator[None]:
     start, end = prefix_of(prefix)
     keys = {"key": to_base64(start), "range_end": to_base64(end)}
     if client.read("/v3/kv/range", {**keys, "limit": 1}).get("kvs"):
+        words = ["del", "--prefix", *(["--"] if prefix.startswith("-") else []), prefix]
         raise ConfigError(
-            f"keys with the prefix {prefix} exist; delete them with: raftkv del --prefix {prefix}"
+            f"keys with the prefix {prefix} exist; delete them with: {command_hint(console.join(words))}"
         )
     try:
         yield

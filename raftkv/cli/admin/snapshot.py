@@ -120,7 +120,8 @@ def restore_member(arguments: argparse.Namespace) -> int:
     raised = machine.alarms.raised()
     if raised:
         print_stderr(
-            "raftkv: warning: the backup has active alarms, which still block writes; see raftkv alarm list"
+            "raftkv: warning: the backup has active alarms, which still block writes; "
+            f"see {command_hint('alarm list')}"
         )
     revision, keys = machine.store.revision, machine.store.live_keys
     line = f"restored {keys} keys at revision {revision} to {config.data_folder}"

@@ -12,7 +12,7 @@ from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_json, print_stderr
 from raftkv.cli.progress import StatusLine
 from raftkv.lab.cluster import ClusterRunning, LocalCluster, WrongArguments
-from raftkv.lab.cluster.errors import command_hint
+from raftkv.lab.cluster.errors import command_hints
 from raftkv.lab.cluster.kube import ApiServer, find_program
 from raftkv.platform import console
 
@@ -45,7 +45,7 @@ def up(arguments: argparse.Namespace) -> int:
         cluster = LocalCluster.open(root, print_stderr, StatusLine())
         print_stderr(
             "the members are running without --chaos, so network, clock and disk faults will not work; "
-            f"to enable them: {command_hint('down')}, then {command_hint('kube up')}"
+            f"to enable them: {', then '.join(command_hints('down', 'kube up'))}"
         )
     started = cluster.up_with_api_server(port, arguments.flags)
     status = ClusterStatus(cluster, with_connectivity=False)

@@ -242,7 +242,7 @@ def _print_update(cluster: LocalCluster, *, as_json: bool) -> None:
 
 def _clean(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     root = cluster.layout.root
-    cluster.check_stopped()
+    cluster.check_stopped(to_delete=True)
     question = f"remove all data of the cluster in {root}? [y/N] "
     if not arguments.yes and (arguments.json or not _confirmed(question)):
         print_stderr(f"nothing was removed; to skip the confirmation, run: {command_hint('clean --yes')}")

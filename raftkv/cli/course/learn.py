@@ -24,7 +24,7 @@ from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.invariants.rules import THESIS_SECTIONS
 from raftkv.platform import python
-from raftkv.platform.console import has_display
+from raftkv.platform.console import has_display, quote
 
 POLL_SECONDS = 0.1
 """Interval at which ``--watch`` checks whether the file has changed."""
@@ -148,7 +148,7 @@ def _success_lines(lesson: Lesson, file: Path, effort: Effort) -> Iterator[str]:
         yield summary(progress)
     yield f"compare with the reference solution: {command_hint(f'learn solution {lesson.number}')}"
     if any(isinstance(check, CoreRules) for check in checks_of(lesson).values()):
-        core = f"--core {file}:MyRaft"
+        core = f"--core {quote(f'{file}:MyRaft')}"
         if not lesson.twist:  # the simulator expects a leader whenever standard Raft would elect one
             yield f"run it in the simulator: {command_hint(f'sim run --seeds 0..3 {core}')}"
         yield f"run it in a real cluster: {command_hint(f'up {core}')}"

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from itertools import groupby
 from typing import Any
 
-from raftkv.cli.connection import connect, connect_to_destination
+from raftkv.cli.connection import connect, connect_to_destination, select_destination
 from raftkv.cli.encoding import from_base64, to_base64
 from raftkv.cli.kv.ranges import pages
 from raftkv.client import Refused, SyncClient, Unreachable
@@ -16,7 +16,7 @@ from raftkv.client.classification import is_transient
 from raftkv.client.keys import prefix_of
 from raftkv.client.retry import backoff
 from raftkv.client.sync_streams import watch
-from raftkv.errors import ConfigError
+from raftkv.errors import ConfigError, RaftKvError
 
 REPORT_SECONDS = 30.0
 """Interval at which the number of mirrored keys is printed, as in etcdctl."""
@@ -34,6 +34,7 @@ class Mirror:
 
     def __init__(self, destination: SyncClient, max_ops: int, prefixes: tuple[bytes, bytes]) -> None:
         self.total = 0
+        self.is_writing = False
         self._destination = destination
         self._max_ops = max_ops
         self._prefixes = prefixes
@@ -62,6 +63,7 @@ class Mirror:
 
     def _commit(self, operations: list[dict[str, Any]]) -> None:
         failures = 0
+        self.is_writing = True
         while True:
             try:
                 self._destination.write("/v3/kv/txn", {"success": operations})
@@ -72,6 +74,7 @@ class Mirror:
                 failures += 1
             else:
                 self.total += len(operations)
+                self.is_writing = False
                 return
 
     def _destination_key(self, key: str) -> str:
@@ -89,11 +92,16 @@ def run(arguments: argparse.Namespace) -> int:
     mirror = Mirror(destination, arguments.max_txn_ops, (prefix, moved))
     threading.Thread(target=_report, args=(mirror,), daemon=True).start()
     revision = arguments.rev
-    if not revision:
-        for page in pages(source, prefix_of(prefix)):
-            mirror.apply([mirror.put(to_base64(pair.key), to_base64(pair.value)) for pair in page.pairs])
-            revision = page.revision + 1
-    _follow(source, mirror, prefix, revision)
+    try:
+        if not revision:
+            for page in pages(source, prefix_of(prefix)):
+                mirror.apply([mirror.put(to_base64(pair.key), to_base64(pair.value)) for pair in page.pairs])
+                revision = page.revision + 1
+        _follow(source, mirror, prefix, revision)
+    except RaftKvError:
+        if mirror.is_writing:
+            select_destination(arguments)
+        raise
     return 0
 
 

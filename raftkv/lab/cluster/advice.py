@@ -7,7 +7,7 @@ import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from raftkv.lab.cluster.errors import command_hint
+from raftkv.lab.cluster.errors import command_hint, command_hints
 from raftkv.lab.cluster.layout import DEFAULT_PORTS, Layout, MemberPlace, default_root, names_of
 from raftkv.lab.cluster.ports import is_free, owner
 from raftkv.lab.cluster.processes import running_clusters
@@ -186,10 +186,14 @@ def deleting(layout: Layout) -> list[list[str]]:
     return [["down"]] if layout.temporary else [["down"], ["clean"]]
 
 
-def commands_for(layout: Layout, subcommands: Iterable[Sequence[str]]) -> str:
-    """Return subcommands as one line to paste, with ``--data`` if they would otherwise miss this cluster."""
+def commands_for(layout: Layout, subcommands: Iterable[Sequence[str]], *, to_delete: bool = False) -> str:
+    """Return subcommands as one line to paste, with ``--data`` if they would otherwise miss this cluster.
+
+    ``to_delete`` marks subcommands that delete nothing themselves, but are part of advice to delete. They
+    always get ``--data``.
+    """
     is_default = default_root(os.environ, Path.cwd()).resolve() == layout.root.resolve()
-    directory = [] if is_default else ["--data", layout.temporary or str(layout.root)]
+    directory = [] if is_default and not to_delete else ["--data", layout.temporary or str(layout.root)]
     return commands(console.join([*words, *directory]) for words in subcommands)
 
 
@@ -200,4 +204,4 @@ def _replacing(members: Sequence[MemberPlace]) -> list[str]:
 
 def commands(subcommands: Iterable[str]) -> str:
     """Return subcommands as one line to paste. Each runs even if the one before it has no leader yet."""
-    return "; ".join(map(command_hint, subcommands))
+    return "; ".join(command_hints(*subcommands))

@@ -432,7 +432,7 @@ class LocalCluster:
 
     # ---------------------------------------------------------------- state and cleanup
 
-    def check_stopped(self) -> None:
+    def check_stopped(self, *, to_delete: bool = False) -> None:
         """Raise ``ClusterRunning`` if any member or the API server is running."""
         running = []
         for member in self.layout.members:
@@ -441,9 +441,8 @@ class LocalCluster:
         if self.api_server.process():
             running.append(API_SERVER)
         if running:
-            raise ClusterRunning(
-                f"still running: {', '.join(running)}; stop the cluster first: {command_hint('down')}"
-            )
+            down = advice.commands_for(self.layout, [["down"]], to_delete=to_delete)
+            raise ClusterRunning(f"still running: {', '.join(running)}; stop the cluster first: {down}")
 
     def clean(self) -> list[Path]:
         """Delete the cluster's data, and return the paths left behind because raftkv did not create them.
@@ -452,7 +451,7 @@ class LocalCluster:
         """
         root = self.layout.root
         with exclusive(root):
-            self.check_stopped()
+            self.check_stopped(to_delete=True)
             for member in self.layout.members:
                 directory = self.layout.folder(member)
                 if directory.is_symlink():

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from raftkv.lab.cluster import advice
 from raftkv.lab.cluster import layout as layouts
-from raftkv.lab.cluster.errors import NotOurs, PortsInUse, WrongArguments, command_hint
+from raftkv.lab.cluster.errors import NotOurs, PortsInUse, WrongArguments
 from raftkv.lab.cluster.layout import Layout, MemberPlace
 from raftkv.lab.cluster.lock import exclusive
 from raftkv.lab.cluster.ports import is_free
@@ -119,7 +119,8 @@ def check_ports(members: Sequence[MemberPlace], advise: Callable[[], str]) -> No
 def check_matches(layout: Layout, size: int | None, *, temporary: bool, tls: bool) -> None:
     """Raise ``WrongArguments`` if an existing cluster differs from what the arguments ask for."""
     if size is not None and size != len(layout.members):
-        change = command_hint("add" if size > len(layout.members) else "remove NAME")
+        words = ["add"] if size > len(layout.members) else ["remove", "NAME"]
+        change = advice.commands_for(layout, [words], to_delete=True)
         difference = f"has {len(layout.members)} members, not {size}"
         raise mismatch(layout, f"{difference}; to change that by one while it runs: {change}")
     if temporary and not layout.temporary:
@@ -132,7 +133,7 @@ def mismatch(layout: Layout, difference: str) -> WrongArguments:
     """Return the error for an option that an existing cluster cannot take."""
     return WrongArguments(
         f"the cluster in {layout.root} {difference}; to create another one, choose a directory with --data "
-        f"or remove this one: {command_hint('clean')}"
+        f"or remove this one: {advice.commands_for(layout, [['clean']])}"
     )
 
 

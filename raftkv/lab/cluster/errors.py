@@ -1,14 +1,26 @@
 """Errors of the local cluster. Every message tells the user what to do next."""
 
 import os
+from pathlib import Path
 
 from raftkv.errors import RaftKvError
-from raftkv.platform.console import program
+from raftkv.platform.console import program, quote, with_hint_options
 
 
 def command_hint(text: str) -> str:
-    """Return a subcommand as the user would type it: ``raftkv up`` or ``./cluster.sh up``."""
-    return f"{os.environ.get('RAFTKV_PROGRAM') or program('raftkv')} {text}"
+    """Return a subcommand as the user would type it: ``raftkv up`` or ``./cluster.sh up``.
+
+    While the CLI runs a command, the hint gets the options that select that command's cluster.
+    """
+    return command_hints(text)[0]
+
+
+def command_hints(*texts: str) -> list[str]:
+    """Return the hints for one line of advice. If one of them deletes data, all name their cluster."""
+    name = os.environ.get("RAFTKV_PROGRAM") or program("raftkv")
+    if Path(name).is_file():  # any other value may be several words, such as `uv run raftkv`
+        name = quote(name)
+    return [f"{name} {text}" for text in with_hint_options(texts)]
 
 
 class LocalError(RaftKvError):

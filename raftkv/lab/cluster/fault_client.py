@@ -36,7 +36,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from raftkv._moved import renamed
 from raftkv.client import Unreachable
 from raftkv.errors import RaftKvError
-from raftkv.lab.cluster.errors import LocalError, WrongArguments, command_hint
+from raftkv.lab.cluster.errors import LocalError, WrongArguments, command_hints
 from raftkv.lab.cluster.fault_text import Ends
 from raftkv.lab.cluster.layout import HOST, Layout, MemberPlace
 from raftkv.lab.faults.spec import LOG, SNAPSHOTS, ClockFault, DiskFault, FaultSpec, LinkFault, encode
@@ -144,7 +144,7 @@ class ClusterFaults:
         if not layout.chaos:
             raise WrongArguments(
                 f"fault injection is disabled in this cluster; to restart it with fault injection: "
-                f"{command_hint('down')} && {command_hint('up --chaos')}"
+                f"{' && '.join(command_hints('down', 'up --chaos'))}"
             )
         self._members = layout.members
         self._unreachable = unreachable

@@ -287,9 +287,9 @@ class AdaptedMaker:
         if options.get("snapshot") is not None and Part.SNAPSHOTS not in self.parts:
             raise ConfigError(
                 "the data directory holds a snapshot, and this core does not list Part.SNAPSHOTS in `parts`. "
-                "To keep the data, run raftkv's core; in a local cluster: `raftkv up --core ''`. To keep "
-                "this core, start all members with empty data directories; in a local cluster: "
-                "`raftkv clean`, then `raftkv up --core FILE:CLASS`"
+                "To keep the data, run raftkv's core; in a local cluster: `raftkv up --core ''`, with its "
+                "--data if it has one. To keep this core, start all members with empty data directories; in "
+                "a local cluster: `raftkv clean --data DIR`, then `raftkv up --core FILE:CLASS --data DIR`"
             )
         given = {"snapshot": None, "lease_reads": False, **options, "emit": discard}
         core = self._class(node_id, entries, hard_state, **accepted_options(self._class, **given))

@@ -1,6 +1,7 @@
 """``status`` and ``doctor`` where a step of a drill was left out. Their advice heals the cluster."""
 
 import re
+import shlex
 import shutil
 
 import pytest
@@ -32,7 +33,7 @@ def lose(command, *names):
 def follow(command, problem):
     """Run the commands that ``doctor`` advises for a problem. The last one must succeed."""
     (cure,) = {one["advice"] for one in command.json("doctor")["findings"] if problem in one["text"]}
-    results = [command(*line.split()) for line in re.findall(r"[:;] raftkv ([^;]+)", cure)]
+    results = [command(*shlex.split(line)) for line in re.findall(r"[:;] raftkv ([^;]+)", cure)]
     assert results[-1].returncode == Exit.OK, results
 
 

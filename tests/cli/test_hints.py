@@ -1,0 +1,136 @@
+"""Suggested commands act on the cluster that the user named."""
+
+import shlex
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+import pytest
+
+from raftkv.cli.connection import options_for_hint
+from raftkv.cli.parser import ALIASES, build_parser, cluster_flags, walk
+from raftkv.lab.cluster import advice, free_ports, layout
+from raftkv.lab.cluster.errors import command_hint
+from raftkv.platform.console import hint_options
+from tests.cli.command import Here, follow, must
+
+FULL = {"code": 8, "message": "etcdserver: mvcc: database space exceeded"}
+
+
+@pytest.fixture(scope="module")
+def parser():
+    return build_parser()
+
+
+@pytest.fixture
+def here(tmp_path, monkeypatch):
+    """The command in a directory with two stopped clusters: the default one, and "my second"."""
+    monkeypatch.chdir(tmp_path)
+    for name in ("RAFTKV_DATA", "RAFTKV_ENDPOINTS", "RAFTKV_PROGRAM"):
+        monkeypatch.delenv(name, raising=False)
+    for name in (".raftkv", "my second"):
+        (tmp_path / name).mkdir()
+        layout.save(layout.plan(tmp_path / name, 1, free_ports(2)))
+    return Here(tmp_path)
+
+
+@pytest.fixture
+def suggest(here, parser):
+    """A function from a typed command and a line of hints to that line as printed. It must parse."""
+
+    def complete(typed, hints):
+        arguments = parser.parse_args(shlex.split(typed))
+        with hint_options(partial(options_for_hint, arguments)), ThreadPoolExecutor(1) as pool:
+            line = pool.submit(advice.commands, hints.split("; ")).result()
+        for hint in line.split("; "):
+            parser.parse_args(shlex.split(hint)[1:])
+        return line.replace(shlex.quote(str(here.root)), "ROOT").replace("raftkv ", "")
+
+    return complete
+
+
+def test_cluster_flags_agree_with_every_parser(parser):
+    for command in walk(parser):
+        # The --endpoints of a chaos run is not the client option, and its own hints repeat it.
+        if command.parser.get_default("run") and command.path[0] not in ("chaos", *ALIASES):
+            flags = {flag for option in command.options for flag in option.option_strings}
+            assert {*cluster_flags(command.path)} == flags & {"--data", "--user", "--endpoints"}, command.path
+            assert command.is_client == ("--endpoints" in flags), command.path
+
+
+@pytest.mark.parametrize(
+    ("typed", "hints", "expected"),
+    [
+        ("status", "down; up", "down; up"),
+        ("status --data .raftkv", "up", "up"),
+        ("get k --endpoints n1 --user a:secret", "lease list", "lease list"),
+        ("status --data 'my second'", "up; learn list", "up --data 'my second'; learn list"),
+        ("status --data=-d", "up --core ''", "up --core '' --data=-d"),
+        ("status --data d", "up --data e", "up --data e"),
+        ("put k --data d", "get -- --data", "get --data d -- --data"),
+        ("put k --data d", "get 'a --  b'", "get 'a --  b' --data d"),
+        ("get k --endpoints a:1 --endpoints b:2", "defrag; ps", "defrag --endpoints a:1,b:2; ps"),
+        ("get k --endpoints a:1,n1 --data d", "defrag", "defrag --endpoints a:1,n1 --data d"),
+        ("get k --endpoints a:1 --data d", "get k --endpoints n1", "get k --endpoints n1 --data d"),
+        ("get k --endpoints http://u:secret@a:1", "defrag", "defrag --endpoints http://a:1"),
+        ("get k --data d --user a:secret", "log; ps", "log --data d --user a; ps --data d"),
+        ("get k --data d --password secret --auth-jwt-token secret", "defrag", "defrag --data d"),
+        ("get k --cacert 'c a' --cert c --key k", "defrag; ps", "defrag --cacert 'c a' --cert c --key k; ps"),
+        ("get k --insecure-transport=false", "defrag", "defrag --insecure-transport=false"),
+        ("--endpoints a:1 --cacert c doctor", "defrag", "defrag"),
+        ("doctor", "remove n1; add", "remove n1 --data ROOT; add --data ROOT"),
+        ("up", "down; clean", "down --data ROOT; clean --data ROOT"),
+    ],
+)
+def test_hint_gets_the_options_that_it_takes_and_lacks(suggest, typed, hints, expected):
+    assert suggest(typed, hints) == expected
+
+
+def test_endpoints_in_the_environment_do_not_divert_a_hint(suggest, monkeypatch):
+    monkeypatch.setenv("RAFTKV_ENDPOINTS", "a:1")
+    assert suggest("doctor", "defrag; ps") == "defrag --data ROOT; ps"
+    assert suggest("get k", "defrag") == "defrag"
+    assert suggest("get k", "del k") == "del k --endpoints a:1"
+
+
+def test_down_names_a_temporary_cluster_because_it_deletes_it(here, suggest):
+    layout.save(layout.load(here.root)._replace(temporary=str(here.root)))
+    assert suggest("heal", "down; up") == "down --data ROOT; up --data ROOT"
+
+
+def test_advice_to_delete_outlasts_the_variable(here):
+    follow(here, here("clean", RAFTKV_DATA="my second").stderr, "run")
+    assert [path.parent for path in here.directory.glob(f"*/{layout.MARKER}")] == [here.root]
+
+
+@pytest.mark.e2e
+def test_advice_to_stop_before_deleting_outlasts_the_variable(here):
+    try:
+        must(here, "up", "--data", "my second")
+        follow(here, here("clean", RAFTKV_DATA="my second").stderr, "first")
+    finally:
+        assert here.json("down", "--data", "my second")["stopped"] == []
+
+
+def test_options_do_not_outlast_their_command(here):
+    assert here("status", "--data", "my second").stderr.endswith("raftkv up --data 'my second'\n")
+    assert command_hint("up") == "raftkv up"
+
+
+def test_path_of_the_program_is_quoted(here):
+    (here.directory / "my cluster.sh").touch()
+    assert here("status", RAFTKV_PROGRAM="./my cluster.sh").stderr.endswith(": './my cluster.sh' up\n")
+
+
+def test_check_suggests_deleting_keys_where_it_found_them(here, json_member):
+    url = json_member({"header": {"revision": "2"}, "kvs": [{"key": "YQ=="}]}).url
+    done = here("check", "perf", "--prefix", "a b", "--endpoints", url)
+    assert done.stderr.endswith(f"raftkv del --prefix 'a b' --endpoints {url}\n")
+
+
+@pytest.mark.slow
+def test_advice_of_make_mirror_is_for_the_cluster_that_failed(command, json_member):
+    good = json_member({"header": {"revision": "2"}, "kvs": [{"key": "YQ=="}]}).url
+    full = json_member(FULL, 429).url
+    for source, destination in ((good, full), (full, good)):
+        done = command("make-mirror", destination, "--endpoints", source)
+        assert f"compaction REVISION --endpoints {full}," in done.stderr
