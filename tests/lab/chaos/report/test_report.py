@@ -20,6 +20,7 @@ from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.verdict import Validity, Verdict
 from raftkv.lab.workloads.port import Finding
 from raftkv.lab.workloads.record import operation_text
+from raftkv.platform import console
 from tests.lab.chaos.records import EVIL, a_broken_lock_record, a_failed_record, a_record
 
 
@@ -70,11 +71,14 @@ def test_page_escapes_its_data_and_loads_no_resources(record: Record) -> None:
     assert found["verdict"] == record.verdict.value
 
 
-def test_page_has_the_verdict_and_the_commands_to_reproduce_it() -> None:
+def test_page_has_the_verdict_and_the_commands_to_reproduce_it(tmp_path, monkeypatch) -> None:
+    directory = tmp_path / "needs quotes (1)"
+    directory.mkdir()
+    monkeypatch.chdir(directory)
     _, found = page_of(a_failed_record())
     assert found["sentence"] == "The system violated one of its guarantees."
     assert found["commands"][0][1] == "raftkv chaos wrong"
-    assert found["commands"][1][1] == f"raftkv chaos check {Path('run').absolute()}"
+    assert console.split(found["commands"][1][1]) == ["raftkv", "chaos", "check", str(directory / "run")]
     assert [one["verdict"] for one in found["findings"]] == ["invalid", "invalid"]
 
 
