@@ -136,6 +136,8 @@ class MixedWorkload:
         found: dict[str, Sequence[str]] = {}
         for name in self._used:
             found |= self._parts[name].histories(truth)
+        if truth is None:  # the revisions of the other workloads' writes would look like skipped ones
+            found.pop(MvccKv.name, None)
         return found
 
 

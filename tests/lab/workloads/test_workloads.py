@@ -41,6 +41,13 @@ def test_its_histories_are_read_and_found_valid(name: str) -> None:
         assert examined.operations > 0
 
 
+@pytest.mark.parametrize("name", RIGHT)
+def test_without_a_change_log_no_history_is_invalid(name: str) -> None:
+    for model, lines in play(name, words=25).workload.histories(None).items():
+        examined = MODELS[model]("\n".join(lines) + "\n", model, CheckOptions())
+        assert examined.verdict.validity is not Validity.INVALID, examined.verdict
+
+
 def test_anomalies_name_a_client_alike_after_an_indeterminate_operation():
     workload = make("append", clients=4, random=Random(1))
     client, read = workload.client(3), ("txn", (("r", "k", None),))
