@@ -65,6 +65,15 @@ def test_broken_lock_opens_on_its_holds_and_an_older_document_still_renders(show
     expect(page.locator("#picture .p50")).to_be_attached()
 
 
+def test_a_broken_rule_that_no_client_noticed_is_shown_as_a_warning(show):
+    record = a_record()
+    rule = {"statement": "Vote once.", "source": "§5.2", "node": "n3", "time": 1, "detail": "two votes"}
+    record.facts["unnoticed_rule"] = rule | {"evidence": ["<b>n3</b> -> n1"]}
+    page = show(render(document(record, Path("run"))))
+    expect(page.locator("#warning")).to_be_visible()
+    expect(page.locator("#warning")).to_contain_text("<b>n3</b> -> n1")
+
+
 def test_the_story_is_text_and_the_labels_of_unanswered_requests_do_not_collide(show):
     record = a_failed_record("a long request " * 5)
     record.operations = [one._replace(returned=None, outcome="unknown") for one in record.operations]

@@ -110,28 +110,57 @@ def run(arguments: argparse.Namespace) -> int:
     """Run one workload under faults, ``--test-count`` times or until it fails."""
     check_junit_path(arguments.junit)
     verdicts: list[RunVerdict] = []
+    junit_file = _JunitFile(Path(arguments.junit)) if arguments.junit else None
     try:
-        _run_seeds(arguments, verdicts)
+        _run_seeds(arguments, verdicts, junit_file)
     except KeyboardInterrupt:
         # Before the first run or between two, no record tells of the interruption.
-        if arguments.junit and not {RunVerdict.FAILED, RunVerdict.ERROR} & set(verdicts):
+        if junit_file and not {RunVerdict.FAILED, RunVerdict.ERROR} & set(verdicts):
             text = f"interrupted after {len(verdicts)} of {counted(arguments.test_count, 'run')}"
-            Path(arguments.junit).write_bytes(suite("chaos", 0, [Case("all runs ended", "error", text)]))
+            junit_file.write_error(text)
         raise
     return EXITS[matrix.worst(verdicts)]
 
 
-def _run_seeds(arguments: argparse.Namespace, verdicts: list[RunVerdict]) -> None:
+class _JunitFile:
+    """The file of ``--junit``. It has the last of the worst runs so far, and the warnings of all runs."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._worst: Record | None = None
+        self._warnings: dict[int, list[str]] = {}  # by seed
+
+    def add(self, record: Record, out: Path) -> None:
+        """Rewrite the file after a run."""
+        if lines := wording.warning_lines(record):
+            seed = record.facts["seed"]
+            self._warnings[seed] = [f"the run with seed {seed}, in {out}:", *lines]
+        if self._worst is None or record.verdict is matrix.worst([record.verdict, self._worst.verdict]):
+            self._worst = record
+        self._path.write_bytes(junit(self._worst, self._warning_lines(except_seed=self._worst.facts["seed"])))
+
+    def write_error(self, text: str) -> None:
+        """Replace the worst run with an error that belongs to no run."""
+        case = Case("all runs ended", "error", text, output=self._warning_lines())
+        self._path.write_bytes(suite("chaos", 0, [case]))
+
+    def _warning_lines(self, except_seed: int | None = None) -> list[str]:
+        return [line for seed, lines in self._warnings.items() if seed != except_seed for line in lines]
+
+
+def _run_seeds(
+    arguments: argparse.Namespace, verdicts: list[RunVerdict], junit_file: _JunitFile | None = None
+) -> None:
     """Run and report one seed after another, and append each verdict to ``verdicts``."""
     signalled = threading.Event()
 
     def report(record: Record, out: Path, progress: Progress) -> None:
-        """Report a run that has ended or was interrupted. ``--junit`` keeps the worst of the runs."""
+        """Report a run that has ended or was interrupted."""
         progress.clear()
         verdicts.append(record.verdict)
         _print_run(record, out, as_json=arguments.json)
-        if arguments.junit and record.verdict is matrix.worst(verdicts):
-            Path(arguments.junit).write_bytes(junit(record))
+        if junit_file:
+            junit_file.add(record, out)
 
     for number in range(arguments.test_count):
         if signalled.is_set():

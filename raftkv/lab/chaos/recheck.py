@@ -11,7 +11,7 @@ from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.report.blind_spots import blind_spots
 from raftkv.lab.chaos.report.report import write_reports
 from raftkv.lab.chaos.report.run_dir import HISTORY, RUN, RunDirectory, corruption
-from raftkv.lab.chaos.report.wording import rule_lines, story_lines
+from raftkv.lab.chaos.report.wording import rule_lines, story_lines, warning_lines
 from raftkv.lab.chaos.systems.etcd import change_log, convergence
 from raftkv.lab.chaos.systems.etcd.replicas import INCOMPLETE_CHANGE_LOG
 from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
@@ -47,7 +47,7 @@ def check_again(path: Path, min_ops: int | None = None) -> Record:
         thresholds = Thresholds.of(record.facts, min_ops)
         recorded = {one["model"]: one for one in directory.run["findings"]}
         # The explanations are kept as recorded. Wording them now shows whether they are damaged.
-        _ = rule_lines(record), story_lines(record), list(blind_spots(record))
+        _ = rule_lines(record), story_lines(record), warning_lines(record), list(blind_spots(record))
     except (KeyError, TypeError, ValueError) as error:
         raise HistoryError(str(path / RUN), corruption(error)) from None
     # Of the old reasons only this one is kept. ``judge`` finds the others again.
@@ -75,7 +75,8 @@ def _findings_from_files(directory: RunDirectory, record: Record) -> list[Findin
     found = []
     for model, file in _histories(directory).items():
         if model == MvccKv.name and record.facts["workload"] == MixedWorkload.name and not is_usable:
-            # The history lacks the other workloads' writes, so their revisions would look like skipped ones.
+            # Older releases wrote this file without the other workloads' writes, whose revisions would look
+            # like skipped ones.
             found.append(Finding(model, NO_CHANGE_LOG, len(read_history(file, model).operations)))
             continue
         examined = examine_file(file, model)

@@ -130,7 +130,8 @@ class Facts(TypedDict, total=False):
     steps: list[StepRecord]
     leaders: list[LeaderChange]  # with --node; the samples have those of other systems
     story: list[str]  # what led to a failure
-    broken_rule: BrokenRule
+    broken_rule: BrokenRule  # of a failed run
+    unnoticed_rule: BrokenRule  # broken in a run that did not fail
     messages: dict[str, float]  # counts of the messages of --node
     unused_addresses: list[str]  # the proxies of a user's system that had no traffic
     anomaly_types: list[str]  # of transactions

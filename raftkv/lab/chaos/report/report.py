@@ -1,6 +1,7 @@
 """Writes the reports of a run: report.html, report.json and junit.xml."""
 
 import json
+from collections.abc import Sequence
 from pathlib import Path
 
 from raftkv.lab.chaos.record import Record
@@ -39,10 +40,11 @@ def write_reports(directory: Path, record: Record) -> None:
     (directory / JUNIT).write_bytes(junit(record))
 
 
-def junit(record: Record) -> bytes:
+def junit(record: Record, other_warnings: Sequence[str] = ()) -> bytes:
     """Return the run as a JUnit suite: one case for each check, and one for the run's coverage.
 
     Only a violation is a failure. An inconclusive check or run is skipped, and an aborted run is an error.
+    ``other_warnings`` are lines about other runs of the same command, which follow this run's notes.
     """
     facts = record.facts
     name = f"chaos {facts['workload']} on {facts['system']} under {facts['faults']}"
@@ -54,7 +56,7 @@ def junit(record: Record) -> bytes:
     else:
         coverage = ""
     text = record.error or "\n".join(record.reasons)
-    cases.append(Case("enough happened", coverage, text, output=list(notes(record))))
+    cases.append(Case("enough happened", coverage, text, output=[*notes(record), *other_warnings]))
     return suite(name, facts.get("stopped", facts["time"]), cases)
 
 

@@ -18,11 +18,12 @@ from raftkv.lab.chaos.report.wording import (
     check_sentence,
     check_title,
     first_violation,
-    notes,
+    other_notes,
     reasons,
     rule_lines,
     run_title,
     story_lines,
+    warning_lines,
 )
 from raftkv.lab.checkers.etcd.lock import Hold, holds_of
 from raftkv.lab.checkers.formats.runs_jsonl import read_locks
@@ -39,6 +40,11 @@ SENTENCES = {
     RunVerdict.FAILED: "The system violated one of its guarantees.",
     RunVerdict.INCONCLUSIVE: "No violation was found, but the run tested too little to pass.",
     RunVerdict.ERROR: "The run was aborted and has no result.",
+}
+
+SENTENCES_WITH_WARNING = {
+    RunVerdict.PASSED: "The clients saw no violation, but a node broke a rule of Raft.",
+    RunVerdict.INCONCLUSIVE: "The run tested too little to pass, and a node broke a rule of Raft.",
 }
 
 NOTES = {
@@ -77,17 +83,20 @@ def document(record: Record, directory: Path) -> dict[str, Any]:
     if violation := first_violation(record.findings):
         finding, named = violation
         context = violation_context(record.operations, finding, named)
-    remarks = [*reasons(record), *notes(record)]
+    remarks = [*reasons(record), *other_notes(record)]
     if facts["workload"] in NOTES:
         remarks.append(NOTES[facts["workload"]])
     end = round(max([work, *(fault.ended for fault in record.faults)]), 3)
+    warning = warning_lines(record)
+    sentences = SENTENCES_WITH_WARNING if warning else SENTENCES
     return {
         "format": FORMAT,
         "title": run_title(record),
         "verdict": record.verdict.value,
-        "sentence": SENTENCES[record.verdict] + (f" {record.error}" if record.error else ""),
+        "sentence": sentences[record.verdict] + (f" {record.error}" if record.error else ""),
         "facts": _facts(record),
         "reasons": remarks,
+        "warning": warning,
         "story": [*rule_lines(record), *story_lines(record)],
         "commands": [
             ["run it again", repeat_command(record)],

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS, idle_groups
 from raftkv.lab.chaos.interface import UNFINISHED, FaultRecord
 from raftkv.lab.chaos.options import workload_title
-from raftkv.lab.chaos.record import Record, RunVerdict
+from raftkv.lab.chaos.record import BrokenRule, Record, RunVerdict
 from raftkv.lab.chaos.report.blind_spots import blind_spots
 from raftkv.lab.checkers.assumptions import describe_check
 from raftkv.lab.checkers.elle.levels import STRICT, describe_levels
@@ -144,12 +144,37 @@ def rule_lines(record: Record) -> list[str]:
     rule = record.facts.get("broken_rule")
     if not rule or record.verdict is not RunVerdict.FAILED:
         return []
+    return _rule_with_evidence(rule)
+
+
+def warning_lines(record: Record) -> list[str]:
+    """Return a warning about a rule of Raft that was broken although no client noticed, or []."""
+    rule = record.facts.get("unnoticed_rule")
+    if not rule or record.verdict not in (RunVerdict.PASSED, RunVerdict.INCONCLUSIVE):
+        return []
+    heading, *evidence = _rule_with_evidence(rule)
+    return [
+        f"warning: {heading}",
+        *evidence,
+        "  the clients' results showed no violation, so this does not change the verdict",
+    ]
+
+
+def _rule_with_evidence(rule: BrokenRule) -> list[str]:
     when = "" if rule["time"] is None else f"at {rule['time']:.1f} s, "
+    if (rule["time"] or 0) < 0:
+        when += "before the workload began, "
     details = [when + rule["detail"], *rule["evidence"]]
     return [f"broken rule ({rule['source']}): {rule['statement']}", *(f"  {line}" for line in details)]
 
 
 def notes(record: Record) -> Iterator[str]:
+    """Yield the lines of a run's warning, and then its other notes."""
+    yield from warning_lines(record)
+    yield from other_notes(record)
+
+
+def other_notes(record: Record) -> Iterator[str]:
     """Yield notes on the faults at a violation, the isolation levels, and what was left out."""
     if record.faults and not story_lines(record):
         yield from faults_at_violation(record)

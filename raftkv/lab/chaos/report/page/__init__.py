@@ -6,6 +6,7 @@ The data is a JSON document. Times are seconds since the clients started, and la
       "format": 1, "title": "kv on raftkv 0.1.0", "verdict": "passed|failed|weak|error",
       "sentence": "explanation of the verdict", "facts": [[label, text], ...],
       "reasons": ["why the run is inconclusive, and other notes", ...],
+      "warning": [line, ...],                           optional: a broken rule that no client noticed
       "story": [line, ...],                             optional: the broken rule, and what led to the failure
       "commands": [[label, text], ...],                 how to repeat and re-check the run
       "work": 60.0, "end": 65.2,                        end of the workload phase, end of the last fault

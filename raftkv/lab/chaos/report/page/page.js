@@ -52,6 +52,8 @@ at("verdict").className = run.verdict;
 at("word").textContent = run.verdict === "weak" ? "inconclusive" : run.verdict;
 at("sentence").textContent = run.sentence;
 at("reasons").append(...run.reasons.map((text) => html("li", text)));
+at("warning").textContent = (run.warning ?? []).join("\n");
+at("warning").hidden = !run.warning?.length;
 at("story").textContent = (run.story ?? []).join("\n");
 at("story-section").hidden = !run.story?.length;
 pairs("facts", run.facts);

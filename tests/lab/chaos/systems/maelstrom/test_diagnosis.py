@@ -30,7 +30,7 @@ def run(monkeypatch, tmp_path):
 
 @pytest.fixture
 def always_fails(monkeypatch):
-    """Only a failed run names a rule, so fail those of correct nodes too."""
+    """A failed run is accused most readily, so fail those of correct nodes too."""
     monkeypatch.setattr("raftkv.lab.chaos.checks.verdict.verdict_of", lambda *_: RunVerdict.FAILED)
 
 

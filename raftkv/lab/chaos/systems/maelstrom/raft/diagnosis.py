@@ -1,7 +1,10 @@
-"""Names the rule of Raft that the nodes of a failed chaos run have broken, if their messages prove it.
+"""Names the rule of Raft that the nodes of a chaos run have broken, if their messages prove it.
 
 A false accusation is worse than silence, so any doubt about what the messages mean ends in silence. Nothing
 here can fail or end a run.
+
+A failed run has a bug, so it gets the first violation, even one that assumes that the nodes follow Figure 2.
+The nodes of any other run may be correct, so it gets the first violation that needs no such assumption.
 """
 
 from collections import deque
@@ -30,9 +33,9 @@ MAX_RECORDS, MAX_ENTRY_BYTES = 150_000, 16 << 20
 """The observer stops once it has this many changes of state and copies of entries, or bytes of entries."""
 
 MAX_BACKLOG_BYTES = 24 << 20
-"""The observer stays this far behind the messages, and catches up only after a failure.
+"""The observer stays this far behind the messages, and catches up only after the run.
 
-So a usual run spends no time on it. On a busy machine, that would delay messages and hide bugs.
+On a busy machine, observing during the run would delay messages and hide bugs.
 """
 
 MAX_LATE_APPENDS = 1000
@@ -43,6 +46,7 @@ MAX_EVIDENCE = 7
 
 READABLE_FORM = "the form that can be read is in the manual: docs/lab/maelstrom.md#broken-rules"
 
+_ABOUT_VOTES = (Rule.ONE_VOTE, Rule.MAJORITY_VOTES)
 _ABOUT_COMMITS = (Rule.COMMIT_MAJORITY, Rule.COMMIT_OWN_TERM, Rule.FOLLOWER_COMMIT, Rule.LEADER_COMPLETENESS)
 _ABOUT_MATCHES = (Rule.COMMIT_MAJORITY, Rule.COMMIT_OWN_TERM)
 _ABOUT_ENTRIES = (Rule.LOG_MATCHING, Rule.LEADER_APPEND_ONLY, Rule.LEADER_COMPLETENESS)
@@ -53,6 +57,14 @@ class _LateAppend(NamedTuple):
 
     reply: Sent
     beyond: range
+
+
+class _Accusation(NamedTuple):
+    """A violation, the message with which it happened, and what was then known about its cause."""
+
+    broken: Broken
+    culprit: Sent
+    remarks: list[str]
 
 
 class _Waiting(NamedTuple):
@@ -76,21 +88,43 @@ class Diagnosis:
         self._entry_bytes = 0
         self._first_appends: dict[tuple[str, int], Sent] = {}  # by leader and term
         self._late = deque[_LateAppend](maxlen=MAX_LATE_APPENDS)
-        self._culprit: Sent | None = None  # the message with which the first rule was broken
-        self._remarks: list[str] = []
+        self._violations: list[Broken] = []  # those of the current message
+        self._wire.on_broken = self._violations.append
+        self._first: _Accusation | None = None
+        self._unassumed: dict[Rule, _Accusation] = {}  # each rule's first without an assumption, oldest first
+        self._needs_diagram = True
         self._started: dict[str, float] = {}  # each node's last start
         self._backlog, self._backlog_bytes = deque[_Waiting](), 0
         network.on_message, network.on_start = self._on_message, self._enqueue
 
     def conclude(self, record: Record) -> None:
-        """Add the leaders and the broken rule to the facts of a failed run, or why they are unknown."""
-        if record.verdict is not RunVerdict.FAILED:
+        """Add what the messages show to the facts of a run, unless it was aborted without a result."""
+        if record.verdict is RunVerdict.ERROR:
             return
+        self._needs_diagram = has_failed = record.verdict is RunVerdict.FAILED
         while self._backlog and not self._why_foreign:
             self._see(self._backlog.popleft())
         is_understood = self._reader.knows_fields and not self._why_foreign
-        broken = self._observer.broken
-        is_misread = broken is not None and not self._is_certain(broken)
+        if has_failed:
+            self._explain_failure(record, is_understood=is_understood)
+        elif is_understood and (proven := self._first_proven()):
+            record.facts["unnoticed_rule"] = self._describe(proven)
+
+    def _first_proven(self) -> _Accusation | None:
+        """Return the first violation that rests on no assumption, and on no doubtful reading of an index."""
+        doubtful: list[Rule] = []
+        if not self._reader.knows_matches:  # then an earlier leader may have committed more, too
+            doubtful.append(Rule.FOLLOWER_COMMIT)
+        if any(self._may_be_displaced(one.broken) for one in self._unassumed.values()):
+            doubtful += _ABOUT_ENTRIES + _ABOUT_COMMITS  # the observer's logs may be wrong
+        for rule, accusation in self._unassumed.items():
+            if rule not in doubtful and self._is_certain(accusation.broken):
+                return accusation
+        return None
+
+    def _explain_failure(self, record: Record, *, is_understood: bool) -> None:
+        """Add the leaders and the broken rule to the facts of a failed run, or why they are unknown."""
+        is_misread = self._first is not None and not self._is_certain(self._first.broken)
         if not is_understood or is_misread or self._stopped:
             self._network.trace.annotations.clear()
         else:
@@ -98,8 +132,8 @@ class Diagnosis:
                 LeaderChange(time=self._time(first), node=node, term=term)
                 for (node, term), first in self._first_appends.items()
             ]
-        if broken and is_understood and not is_misread:
-            record.facts["broken_rule"] = self._describe(broken)
+        if self._first and is_understood and not is_misread:
+            record.facts["broken_rule"] = self._describe(self._first)
         elif note := self._why_unchecked(is_misread=is_understood and is_misread):
             record.facts.setdefault("notes", []).append(note)
 
@@ -158,15 +192,28 @@ class Diagnosis:
         if records > MAX_RECORDS or self._entry_bytes > MAX_ENTRY_BYTES:
             self._stopped = sent.time, "the logs are too long"
             return
-        self._observer.observe(sent)
+        if self._needs_diagram:
+            self._observer.observe(sent)
+        else:
+            self._wire.observe(sent)
         self._wire.forget_requests()
         if isinstance(sent.rpc, Append):
             self._first_appends.setdefault((sent.src, sent.rpc.term), sent)
         elif sent.body["type"] == APPENDED:
             self._note_if_late(sent)
-        if self._observer.broken and self._culprit is None:
-            self._culprit = sent
-            self._remarks = list(self._circumstances(self._observer.broken, sent))
+        while self._violations:
+            self._keep(self._violations.pop(0), sent)
+
+    def _keep(self, broken: Broken, culprit: Sent) -> None:
+        """Keep a violation if it is the first of all, or its rule's first without an assumption."""
+        if broken.rule in self._unassumed:
+            return
+        accusation = _Accusation(broken, culprit, list(self._circumstances(broken, culprit)))
+        self._first = self._first or accusation
+        assert culprit.rpc is not None
+        is_unclear = broken.rule in _ABOUT_VOTES and culprit.rpc.term in self._reader.unclear_elections
+        if not broken.is_assumed and not is_unclear:
+            self._unassumed[broken.rule] = accusation
 
     def _compact(self, sent: Sent) -> Sent:
         """Return a message without its extra fields, and without its own copies of known entries."""
@@ -197,34 +244,40 @@ class Diagnosis:
             return False
         if broken.rule in _ABOUT_MATCHES and not self._reader.knows_matches:
             return False
-        # A node that counts from 0 may write the empty log as index 0 too, which displaces these entries.
+        return not self._may_be_displaced(broken)
+
+    def _may_be_displaced(self, broken: Broken) -> bool:
+        """Return whether a violation may come from index 0 naming both the empty log and the first entry."""
         starts_log = any(
             isinstance(one.rpc, Append) and one.rpc.previous == EMPTY and one.rpc.entries
             for one in broken.evidence
         )
-        return not (broken.rule in _ABOUT_ENTRIES and starts_log and not self._reader.knows_first_entry)
+        return broken.rule in _ABOUT_ENTRIES and starts_log and not self._reader.knows_first_entry
 
-    def _describe(self, broken: Broken) -> BrokenRule:
-        assert self._culprit is not None
-        by_time = {one.time: one for one in (*broken.evidence, self._culprit)}
+    def _describe(self, accusation: _Accusation) -> BrokenRule:
+        broken, culprit, remarks = accusation
+        by_time = {one.time: one for one in (*broken.evidence, culprit)}
         shown = [by_time[time] for time in sorted(by_time)[-MAX_EVIDENCE:]]
         return BrokenRule(
             statement=broken.rule.text,
             source=f"paper {broken.rule.section}",
-            node=self._culprit.src,
-            time=self._time(self._culprit),
+            node=culprit.src,
+            time=self._time(culprit),
             detail=str(broken),
-            evidence=[*self._remarks, *(f"{self._time(one):7.3f} s  {one}" for one in shown)],
+            evidence=[*remarks, *(f"{self._time(one):7.3f} s  {one}" for one in shown)],
         )
 
     def _circumstances(self, broken: Broken, culprit: Sent) -> Iterator[str]:
         """Yield the facts that bear on the cause of a broken rule, and the causes that they leave open."""
+        assert culprit.rpc is not None
+        own_vote = self._wire.vote_of(culprit.src, culprit.rpc.term)
+        if broken.rule is Rule.MAJORITY_VOTES and own_vote not in (None, culprit.src):
+            yield f"{culprit.src} had given its own vote to {own_vote}"
         if broken.rule is Rule.ONE_VOTE and self._has_restarted(culprit.src, since=broken.evidence[0]):
             yield f"{culprit.src} was restarted between the two votes"
         if broken.rule is not Rule.LEADER_COMPLETENESS:
             return
         announcement, leader = broken.evidence[0], culprit.src
-        assert culprit.rpc is not None
         holders = {announcement.src: announcement} | self._wire.holders(announcement.rpc.term, broken.index)
         for node, proof in holders.items():
             if self._wire.vote_of(node, culprit.rpc.term) != leader:

@@ -62,6 +62,7 @@ class Reader:
         self.dialect = Dialect(knows_last_index=False)
         self.knows_first_entry = False  # whether no entry can have the index of the empty log
         self.knows_matches = True  # whether a success acknowledges no more than its request
+        self.unclear_elections: set[int] = set()  # terms with a grant that may be no vote in that term
         self._held: list[Sent] | None = []  # None once the first index is known
         self._unseen = {(kind, name) for kind, names in _NEEDED_FIELDS.items() for name in names}
         self._spellings: dict[str, str] = {}  # the nodes' name for each documented type that they have sent
@@ -124,6 +125,10 @@ class Reader:
                 raise LostTrack("a reply answers no known request")
             if kind == APPEND and self._claims_more(sent.body, end=request[1]):
                 self.knows_matches = False
+            if kind == REQUEST_VOTE and (
+                rpc.term > request[0] or isinstance(sent.body.get("vote_granted"), str)
+            ):
+                self.unclear_elections.add(rpc.term)
             return
         key = sent.src, sent.dest, kind, repr(sent.body.get("msg_id", 0))
         end = rpc.end if isinstance(rpc, Append) else 0

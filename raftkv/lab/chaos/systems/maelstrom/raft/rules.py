@@ -110,10 +110,19 @@ class Broken(RaftKvError):
     """A node broke ``rule``. ``evidence`` has the messages that show it, if they are not simply the last.
 
     ``check`` is safety, or progress if something failed to happen. ``index`` is the entry concerned, if any.
+    ``is_assumed`` means that a safe variation of Raft could have sent the same messages.
     """
 
     def __init__(
-        self, rule: Rule, text: str, evidence: Sequence[Any] = (), check: str = "safety", *, index: int = 0
+        self,
+        rule: Rule,
+        text: str,
+        evidence: Sequence[Any] = (),
+        check: str = "safety",
+        *,
+        index: int = 0,
+        is_assumed: bool = False,
     ) -> None:
         super().__init__(text)
         self.rule, self.evidence, self.check, self.index = rule, evidence, check, index
+        self.is_assumed = is_assumed

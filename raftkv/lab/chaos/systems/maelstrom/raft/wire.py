@@ -161,13 +161,20 @@ class Wire:
         first = votes.setdefault(sent.src, Vote(candidate, sent))
         if first.candidate != candidate:
             text = f"{sent.src} voted for {first.candidate} and for {candidate} in term {term}"
-            if sent.src in (first.candidate, candidate):  # no message shows a candidate's own vote
+            has_own_vote = sent.src in (first.candidate, candidate)  # which no message shows
+            if has_own_vote:
                 other = first.candidate if candidate == sent.src else candidate
                 text = (
                     f"{sent.src} was a candidate in term {term} and also voted for {other}; "
                     "that makes two votes if a candidate votes for itself, as in Figure 2"
                 )
-            self.on_broken(Broken(Rule.ONE_VOTE, text, [first.sent, sent]))
+            # Some nodes set votedFor to the term's leader. Granting its late request elects nobody.
+            is_elected = term in self.leaders and self.leaders[term].first.src == candidate
+            self.on_broken(
+                Broken(Rule.ONE_VOTE, text, [first.sent, sent], is_assumed=has_own_vote or is_elected)
+            )
+            if first.candidate == sent.src:  # from now on, count the vote that was seen
+                votes[sent.src] = Vote(candidate, sent)
 
     def _append(self, sent: Sent, rpc: Append) -> None:
         """Record and check what an AppendEntries shows: who leads its term, that log, and its commitIndex."""
@@ -214,7 +221,9 @@ class Wire:
                 f"{sent.src} acts as the leader of term {term} with {len(votes)} of {self._size} votes in "
                 f"that term ({', '.join(votes) or 'not even its own'}); it needs {self._majority}"
             )
-            self.on_broken(Broken(Rule.MAJORITY_VOTES, text, [*votes.values(), sent]))
+            # Its own vote, which ``restarted`` has dropped, may have been saved.
+            may_suffice = sent.src not in cast and len(votes) + 1 == self._majority
+            self.on_broken(Broken(Rule.MAJORITY_VOTES, text, [*votes.values(), sent], is_assumed=may_suffice))
         # Its RequestVote named its last entry. That shows its log, which must have all committed entries.
         if self.dialect.knows_last_index and (campaign := self._campaigns.get((sent.src, term))):
             assert isinstance(campaign.rpc, RequestVote)
@@ -275,12 +284,16 @@ class Wire:
     def _link(self, place: Place, link: Link) -> None:
         """Record an entry. By Log Matching, each copy has the same requests and the same term before it."""
         first = self.links.setdefault(place, link)
+        is_assumed = False
         if first.previous_term != link.previous_term:
             text = f"follows an entry of term {first.previous_term}, and one of term {link.previous_term}"
         elif first.entry != link.entry and first.entry.requests != link.entry.requests:
             text = " and also ".join(
                 f"is {', '.join(one.entry.requests) or 'no request'}" for one in (first, link)
             )
+            # A node may leave out of a copy what no longer matters, such as a read that it has answered.
+            old, new = set(first.entry.requests), set(link.entry.requests)
+            is_assumed = old <= new or new <= old
         else:
             return
         self.on_broken(
@@ -289,6 +302,7 @@ class Wire:
                 f"{self.dialect.name(place)} {text}",
                 [first.sent, link.sent],
                 index=place.index,
+                is_assumed=is_assumed,
             )
         )
 
