@@ -371,8 +371,14 @@ class LocalCluster:
                 self._wait([member], lambda: _why_not_ready(member, quorum=False), seconds)
                 membership.promote(member_id)
                 self._wait([member], lambda: _why_not_ready(member, quorum=True), seconds)
-            except BaseException:
+            except BaseException as error:
                 self._undo_add(membership, member)
+                lists_differ = isinstance(error, MemberDied) and "--initial-cluster names" in str(error)
+                if lists_differ and cuts_of(fetch_links(self.layout, list(self.silent_members()))):
+                    raise NotHealthy(
+                        f"{member.name} could not join, because a member that is cut off has not heard of "
+                        f"it; undo the partition with: {command_hint('heal')}"
+                    ) from error
                 raise
             return member
 

@@ -16,13 +16,17 @@ ANSWER_SECONDS = 0.5
 
 
 class Quorum(NamedTuple):
-    """The voters by name, and what keeps members from talking to each other."""
+    """The voters by name, and what keeps members from talking to each other.
+
+    ``unstarted`` has the peer URLs of voters that ``member add`` has added, and that have never run.
+    """
 
     voters: Sequence[str]
     stopped: Sequence[str] = ()
     paused: Sequence[str] = ()
     cuts: frozenset[Ends] = frozenset()
     has_slow_links: bool = False
+    unstarted: Sequence[str] = ()
 
     @property
     def majority(self) -> int:
@@ -31,8 +35,8 @@ class Quorum(NamedTuple):
 
     @property
     def running(self) -> list[str]:
-        """The voters that are neither stopped nor paused."""
-        return [name for name in self.voters if name not in (*self.stopped, *self.paused)]
+        """The voters that have started, and are neither stopped nor paused."""
+        return [name for name in self.voters if name not in (*self.stopped, *self.paused, *self.unstarted)]
 
     @property
     def is_possible(self) -> bool:
@@ -52,7 +56,9 @@ def survey(layout: Layout) -> Quorum:
     paused = [process.name for process in cluster.processes() if process.paused]
     links = fetch_links(layout, [*stopped, *paused])
     has_slow_links = any(link["delay_ms"] or 0 < link["drop"] < 1 for link in links)
-    return Quorum(_voters(layout, [*stopped, *paused]), stopped, paused, cuts_of(links), has_slow_links)
+    voters = _voters(layout, [*stopped, *paused])
+    unstarted = [voter for voter in voters if "://" in voter]  # a member gets its name when it first runs
+    return Quorum(voters, stopped, paused, cuts_of(links), has_slow_links, unstarted)
 
 
 def _voters(layout: Layout, unreachable: Sequence[str]) -> list[str]:
@@ -96,11 +102,12 @@ def _why_no_majority(layout: Layout, quorum: Quorum) -> str:
     subject = f"only {', '.join(running)}" if running else "none"
     verb = "are" if len(running) > 1 else "is"
     finding = f"{subject} of {voters} {verb} running, and a majority is {quorum.majority}"
+    finding += "".join(f"; {url} was added but never started" for url in quorum.unstarted)
     if any(map(layout.has_lost_data, layout.members)):
         return f"{finding}; see: {command_hint('doctor')}"
     cures = (("resume", quorum.paused), ("restart", quorum.stopped))
     steps = [" ".join([subcommand, *names]) for subcommand, names in cures if names]
-    return f"{finding}; to go on: {commands(steps)}"
+    return f"{finding}; to go on: {commands(steps)}" if steps else finding
 
 
 def _why_member_fails(name: str, quorum: Quorum, view: ClusterView) -> str:

@@ -11,7 +11,7 @@ from raftkv.cli.main import advice_for
 from raftkv.lab.cluster import LocalCluster, MemberDied, advice, free_ports
 from raftkv.lab.cluster.layout import load, plan
 from raftkv.lab.cluster.status import ListedMember
-from tests.cli.command import Here
+from tests.cli.command import Here, must, ports_text
 
 
 @pytest.fixture
@@ -102,3 +102,26 @@ def test_advice_for_n3_depends_on_the_data_and_the_member_list(tmp_path, with_da
 
 def test_an_old_line_of_a_quoted_log_causes_no_advice():
     assert advice_for(MemberDied("n3 exited during startup\n  n3: no leader")) == ""
+
+
+@pytest.mark.e2e
+def test_voter_that_never_started_does_not_count_as_running(command):
+    url = f"http://127.0.0.1:{free_ports(1)[0]}"
+    must(command, "member", "add", "n4", "--peer-urls", url, "--endpoints", "n1")
+    must(command, "kill", "n3")
+    failure = command("put", "colour", "blue", "--command-timeout", "500ms").stderr
+    assert f"and a majority is 3; {url} was added but never started; to go on: raftkv restart n3" in failure
+
+
+@pytest.mark.e2e
+def test_add_names_the_partition_that_keeps_the_member_from_joining(tmp_path):
+    command, flags = Here(tmp_path), ["--strict-reconfig-check=false"]
+    try:
+        LocalCluster.open_or_create(command.root, 3, free_ports(6), flags, chaos=True).up()
+        must(command, "leader", "--transfer", "n2")
+        must(command, "partition", "n1")
+        failure = command("add", "--ports", ports_text(free_ports(2))).stderr
+    finally:
+        command.end()
+    assert "undo the partition with: raftkv heal" in failure
+    assert "--initial-cluster" not in failure
