@@ -36,6 +36,12 @@ def load_program(words, election, loop, seed):
         def write(self, state):
             files[self.path] = state
 
+    def dumps(value, **options):
+        """Leave messages and the saved state as they are, for speed."""
+        is_message = isinstance(value, dict) and "dest" in value
+        is_state = isinstance(value, list) and isinstance(value[-1], list)
+        return value if is_message or is_state else json.dumps(value, **options)
+
     def load(file):
         term, vote, log = files[file.path]
         return term, vote, list(log)
@@ -49,7 +55,7 @@ def load_program(words, election, loop, seed):
         time=SimpleNamespace(monotonic=loop.time),
         random=Random(seed),
         os=SimpleNamespace(environ={}, path=paths, replace=lambda *_: None),
-        json=SimpleNamespace(dumps=lambda value: value, load=load),
+        json=SimpleNamespace(dumps=dumps, load=load, loads=json.loads),
         open=File,
     )
     return program

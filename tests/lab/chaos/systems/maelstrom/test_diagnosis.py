@@ -136,7 +136,9 @@ def test_a_correct_node_is_followed_and_not_accused_however_it_counts(previous, 
     ],
 )
 def test_legal_choices_are_not_accused(options, flags, run, always_fails):
-    facts = run(options, **flags).facts
+    record = run(options, **flags)
+    facts = record.facts
+    assert record.figures["acknowledged"] > 0
     assert ("broken_rule" in facts, was_understood(facts)) == (False, True)
 
 
