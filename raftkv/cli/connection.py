@@ -1,22 +1,16 @@
-"""Client connection settings, taken from flags, environment variables and the local cluster.
-
-Suggested commands repeat those settings that select the cluster.
-"""
+"""Client connection settings, taken from flags, environment variables and the local cluster."""
 
 import argparse
 import os
 import re
 import sys
 import time
-from collections.abc import Sequence
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from raftkv.cli.args import LEADER, OUTPUT_FORMATS, parse_seconds
-from raftkv.cli.parser import cluster_flags
-from raftkv.errors import ConfigError, RaftKvError
+from raftkv.errors import ConfigError
 from raftkv.text.switches import parse_switch
 from raftkv.tls.trust import Tls
 
@@ -380,70 +374,3 @@ def _is_on(variable: str) -> bool:
 def _print_request(url: str, body: bytes) -> None:
     text = body.decode("ascii", "replace").replace("'", r"'\''")
     print(f"curl -s {url}" + (f" -d '{text}'" if text else ""), file=sys.stderr, flush=True)
-
-
-# ---------------------------------------------------------------- options of suggested commands
-
-
-def options_for_hint(
-    arguments: argparse.Namespace, words: Sequence[str], line: Sequence[Sequence[str]]
-) -> dict[str, str]:
-    """Return the options with which the suggested ``words`` act on the same cluster as ``arguments``.
-
-    Environment variables are assumed to stay set, unless a command of the ``line`` deletes data.
-    """
-    flags = cluster_flags(words)
-    if not flags:
-        return {}
-    deletes = any(_deletes(arguments, command) for command in line)
-    # The local cluster's subcommands accept client options before their name, and ignore them.
-    is_client = hasattr(arguments, "is_client")
-    needs_endpoints = "--endpoints" in flags and "--endpoints" not in words
-    given = given_endpoints(arguments) if is_client and needs_endpoints else []
-    urls = [one for one in given if not is_member_name(one)]
-    options = {}
-    if urls and (arguments.endpoint or deletes):
-        options["--endpoints"] = ",".join(re.sub("[^/]*@", "", one) for one in given)  # without USER:PASSWORD
-    if not urls or urls != given:
-        would_stray = needs_endpoints and bool(os.environ.get("RAFTKV_ENDPOINTS"))
-        options |= _data_option(arguments, also_default=deletes or would_stray)
-    if options and "--user" in flags and (user := (arguments.user or "").partition(":")[0]):
-        options["--user"] = user
-    return options | _tls_options(arguments) if is_client and "--endpoints" in flags else options
-
-
-def _deletes(arguments: argparse.Namespace, words: Sequence[str]) -> bool:
-    """Return whether a subcommand deletes data."""
-    match words:
-        case ["down", *_] | ["kube", "down", *_]:
-            layout = _readable_layout(arguments)
-            return bool(layout and layout.temporary)
-    return words[0] in ("clean", "remove", "del", "compaction")
-
-
-def _data_option(arguments: argparse.Namespace, *, also_default: bool) -> dict[str, str]:
-    if not arguments.data and not (also_default and _readable_layout(arguments)):
-        return {}
-    from raftkv.lab.cluster.layout import default_root
-
-    default = default_root(os.environ, Path.cwd())
-    directory = arguments.data or str(default)
-    return {"--data": directory} if also_default or Path(directory).absolute() != default else {}
-
-
-def _readable_layout(arguments: argparse.Namespace) -> "Layout | None":
-    with suppress(RaftKvError, OSError):  # a hint must not hide the error that it is for
-        return find_layout(arguments)
-    return None
-
-
-def _tls_options(arguments: argparse.Namespace) -> dict[str, str]:
-    given = {
-        "--cacert": arguments.cacert,
-        "--cert": arguments.cert,
-        "--key": arguments.cert_key,
-        "--insecure-skip-tls-verify": arguments.insecure_skip_tls_verify,
-        "--insecure-transport=false": arguments.secure_transport,
-        "--insecure-transport": arguments.insecure_transport,
-    }
-    return {flag: "" if value is True else value for flag, value in given.items() if value}

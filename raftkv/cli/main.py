@@ -9,21 +9,26 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import pairwise
+from pathlib import Path
+from typing import TYPE_CHECKING
 
 from raftkv.cli.connection import (
     endpoints,
     find_layout,
     given_endpoints,
+    is_member_name,
     local_layout,
-    options_for_hint,
     resolve_output_options,
 )
 from raftkv.cli.encoding import escape_controls
 from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.output import discard_stdout, print_json
-from raftkv.cli.parser import build_parser
+from raftkv.cli.parser import build_parser, cluster_flags
 from raftkv.errors import RaftKvError
 from raftkv.platform.console import hint_options, prepare_streams, quote
+
+if TYPE_CHECKING:
+    from raftkv.lab.cluster.layout import Layout
 
 _ADVICE_BY_MESSAGE = (
     (
@@ -176,3 +181,70 @@ def _with_commands(advice: str) -> str:
     from raftkv.lab.cluster.errors import command_hints
 
     return re.sub(r"{(\w+)}", lambda key: ", then ".join(command_hints(*_SUGGESTED_COMMANDS[key[1]])), advice)
+
+
+# ---------------------------------------------------------------- options of suggested commands
+
+
+def options_for_hint(
+    arguments: argparse.Namespace, words: Sequence[str], line: Sequence[Sequence[str]]
+) -> dict[str, str]:
+    """Return the options with which the suggested ``words`` act on the same cluster as ``arguments``.
+
+    Environment variables are assumed to stay set, unless a command of the ``line`` deletes data.
+    """
+    flags = cluster_flags(words)
+    if not flags:
+        return {}
+    deletes = any(_deletes(arguments, command) for command in line)
+    # The local cluster's subcommands accept client options before their name, and ignore them.
+    is_client = hasattr(arguments, "is_client")
+    needs_endpoints = "--endpoints" in flags and "--endpoints" not in words
+    given = given_endpoints(arguments) if is_client and needs_endpoints else []
+    urls = [one for one in given if not is_member_name(one)]
+    options = {}
+    if urls and (arguments.endpoint or deletes):
+        options["--endpoints"] = ",".join(re.sub("[^/]*@", "", one) for one in given)  # without USER:PASSWORD
+    if not urls or urls != given:
+        would_stray = needs_endpoints and bool(os.environ.get("RAFTKV_ENDPOINTS"))
+        options |= _data_option(arguments, also_default=deletes or would_stray)
+    if options and "--user" in flags and (user := (arguments.user or "").partition(":")[0]):
+        options["--user"] = user
+    return options | _tls_options(arguments) if is_client and "--endpoints" in flags else options
+
+
+def _deletes(arguments: argparse.Namespace, words: Sequence[str]) -> bool:
+    """Return whether a subcommand deletes data."""
+    match words:
+        case ["down", *_] | ["kube", "down", *_]:
+            layout = _readable_layout(arguments)
+            return bool(layout and layout.temporary)
+    return words[0] in ("clean", "remove", "del", "compaction")
+
+
+def _data_option(arguments: argparse.Namespace, *, also_default: bool) -> dict[str, str]:
+    if not arguments.data and not (also_default and _readable_layout(arguments)):
+        return {}
+    from raftkv.lab.cluster.layout import default_root
+
+    default = default_root(os.environ, Path.cwd())
+    directory = arguments.data or str(default)
+    return {"--data": directory} if also_default or Path(directory).absolute() != default else {}
+
+
+def _readable_layout(arguments: argparse.Namespace) -> "Layout | None":
+    with suppress(RaftKvError, OSError):  # a hint must not hide the error that it is for
+        return find_layout(arguments)
+    return None
+
+
+def _tls_options(arguments: argparse.Namespace) -> dict[str, str]:
+    given = {
+        "--cacert": arguments.cacert,
+        "--cert": arguments.cert,
+        "--key": arguments.cert_key,
+        "--insecure-skip-tls-verify": arguments.insecure_skip_tls_verify,
+        "--insecure-transport=false": arguments.secure_transport,
+        "--insecure-transport": arguments.insecure_transport,
+    }
+    return {flag: "" if value is True else value for flag, value in given.items() if value}

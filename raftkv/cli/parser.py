@@ -89,7 +89,7 @@ def cluster_flags(words: Sequence[str]) -> tuple[str, ...]:
     Asking its parser would make a command import the parsers of its hints. A test compares the two.
     """
     match words:
-        case ["demo", *_] | ["snapshot", "restore", *_] | ["history", "check", *_]:
+        case [] | ["demo", *_] | ["snapshot", "restore", *_] | ["history", "check", *_]:
             return ()
         case ["wal", *_] | ["snapshot", "take", *_]:
             return ("--data",)

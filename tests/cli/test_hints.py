@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from raftkv.cli.connection import options_for_hint
+from raftkv.cli.main import options_for_hint
 from raftkv.cli.parser import ALIASES, build_parser, cluster_flags, walk
 from raftkv.lab.cluster import advice, free_ports, layout
 from raftkv.lab.cluster.errors import command_hint
@@ -49,6 +49,7 @@ def suggest(here, parser):
 
 
 def test_cluster_flags_agree_with_every_parser(parser):
+    assert cluster_flags([]) == ()  # the record of a chaos run may lack its command
     for command in walk(parser):
         # The --endpoints of a chaos run is not the client option, and its own hints repeat it.
         if command.parser.get_default("run") and command.path[0] not in ("chaos", *ALIASES):
