@@ -1,9 +1,9 @@
 """Group commit: all Writes that are submitted during one fsync share the next one.
 
 The Ready loop calls ``Writer.submit`` and goes on; a separate task appends the queued Writes to the WAL.
-Safety rests on the order in ``_write_next``: only when a Write and all earlier ones are durable are the
-messages in ``Write.after`` sent and the core's ``persisted`` called. A failed write or fsync stops the node,
-so nothing is acknowledged that might not be on disk.
+Safety rests on the order in ``_write_next``: only when a Write and all earlier ones are durable is the
+core's ``persisted`` called, and then ``Write.after`` sent. A failed write or fsync stops the node, so
+nothing is acknowledged that might not be on disk.
 
 The last section of this file handles a full disk and can be skipped at first reading. While entries wait for
 space, the member must still take part in elections. Its newest term and vote are therefore written ahead of
@@ -131,11 +131,11 @@ class Writer:
         refs = [item.ref for item in batch if item.ref is not None]
         await self._save([item.write for item in batch], refs)
         del self._queue[: len(batch)]
+        self._persisted(batch[-1].write.number)
         for item in batch:
             self.waiting_bytes -= item.size
             if item.write.after:
                 self._send(item.write.after)
-        self._persisted(batch[-1].write.number)
 
     async def _save(self, writes: Sequence[Write], refs: Sequence[SnapshotRef]) -> None:
         if self._metrics is None:

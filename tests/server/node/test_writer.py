@@ -128,6 +128,15 @@ async def test_writes_submitted_during_an_fsync_form_the_next_batch() -> None:
         assert member.persisted == [1, 6]
 
 
+async def test_core_knows_that_a_write_is_durable_before_its_messages_leave() -> None:
+    async with running(SimDisk()) as member:
+        known = []
+        member.check = lambda _: known.extend(member.persisted)
+        member.submit(entries=1, after=(acknowledge(2),))
+        await turns()
+        assert known == [1]
+
+
 async def test_messages_are_sent_in_order_and_only_once_their_write_is_durable() -> None:
     async with running(SimDisk()) as member:
         member.submit(HardState(2, 3, 0), after=(vote_for(3, 2),))
