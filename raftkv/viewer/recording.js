@@ -8,6 +8,7 @@ const LOST_SECONDS = 3;
 const SAME_MOMENT_SECONDS = 0.5;
 const SAME_CLOCK_SECONDS = 2;
 const KEPT_ENTRIES = 200; // per member, from before the retained interval
+const VISIBLE_CHANGES = ["term", "durable", "commit", "applied"]; // others are hidden like heartbeats
 
 const opened = performance.now();
 const rounded = (t) => Math.round(t * 1e6) / 1e6;
@@ -62,7 +63,7 @@ class Recording {
   crashed = new Set(); // members whose crash is simulated: they still report, but are drawn as down
   #known = []; // the latest values of each lane
   #places = new Map(); // position in `entries`, by index and term
-  #clocks = new Map(); // each member's clock offset from this page, and whether it is in use
+  #clocks = new Map(); // each member's clock offset from this page: the one in use, and the best estimate
   #reachableSince = []; // when each member became reachable
   #unreachableSince = []; // when each member became unreachable
   #lastFrame = []; // the time of each member's last frame
@@ -87,9 +88,16 @@ class Recording {
     const ahead = t - now();
     const isSame = (one) => Math.abs(one.ahead - ahead) < SAME_CLOCK_SECONDS;
     const clock = this.#clocks.get(name) ??
-      [...this.#clocks.values()].find(isSame) ?? { ahead, isUsed: false };
+      [...this.#clocks.values()].find(isSame) ?? { ahead, best: ahead, isUsed: false };
     this.#clocks.set(name, clock);
-    if (!clock.isUsed) clock.ahead = Math.max(clock.ahead, ahead);
+    clock.best = Math.max(clock.best, ahead);
+    if (!clock.isUsed) clock.ahead = clock.best;
+  }
+
+  // Return the time that a member's step would get now. It is later than `now()` if the first frames were slow.
+  nowAt(name) {
+    const clock = this.#clocks.get(name);
+    return clock ? rounded(now() + clock.best - clock.ahead) : now();
   }
 
   #timeOf(name, t) {
@@ -124,17 +132,18 @@ class Recording {
     for (const event of frame.events ?? []) if (state === "up" || event.fault) this.#event(lane, name, event);
     for (const message of frame.messages ?? []) if (state === "up") this.#message(lane, name, message);
     const { sees, revision } = frame.about ?? {};
-    const entries = this.#addSingleEntry(lane, name, frame) ? [] : (frame.entries ?? []);
+    const entries = frame.entries ?? [];
     const add = entries.map((entry) => this.#place(entry));
+    const isBeforePause = state === "up" && this.#postponePause(lane, t);
     const values = {
       ...frame.set,
-      state,
+      state: isBeforePause ? "paused" : state,
       ...(entries.length && { last: entries.at(-1)[0] }),
       ...(sees && { sees: sees.join(" ") }),
       ...(revision && { revision }),
     };
     const known = this.#known[lane];
-    const isNew = known.state !== state;
+    const isNew = known.state !== values.state;
     const set = this.#different(lane, values);
     if (isNew) this.#reachableSince[lane] = t;
     if (!set && !add.length) return;
@@ -144,41 +153,32 @@ class Recording {
       weight = 2;
     } else {
       text = this.#describe(set ?? {}, entries);
-      weight = add.length || set?.commit ? 1 : 0;
+      weight = add.length || VISIBLE_CHANGES.some((name) => set[name]) ? 1 : 0;
     }
     this.#add({ t, lane, text, weight, ...(set && { set }), ...(add.length && { add }) });
   }
 
-  // A frame does not say when its entries were appended. If it has only one, use the time of the AppendEntries
-  // that carried it, so that a replay shows replication in order. Return whether that was possible.
-  #addSingleEntry(lane, name, { entries, messages, events }) {
-    if (entries?.length !== 1 || events || this.#known[lane].state !== "up") return false;
-    const [index] = entries[0];
-    const carrier = messages?.find(
-      ([, , , kind, text]) => kind === "AppendEntries" && text.includes(` entry ${index} after`),
-    );
-    if (!carrier) return false;
-    const set = this.#different(lane, { last: index });
-    this.#add({
-      t: this.#timeOf(name, carrier[0]),
-      lane,
-      text: `appends entry ${index}`,
-      weight: 1,
-      ...(set && { set }),
-      add: [this.#place(entries[0])],
-    });
+  // The reports from just before a pause arrive after it. If `t` is the time of one, move the pause behind it
+  // and return true.
+  #postponePause(lane, t) {
+    if (this.#known[lane].state !== "paused") return false;
+    const { steps } = this.trace;
+    const place = steps.findLastIndex((step) => step.lane === lane && step.set?.state);
+    if (t > this.#unreachableSince[lane] - SAME_MOMENT_SECONDS) return false;
+    this.changed = Math.min(this.changed, place);
+    if (!steps[place].add) this.#add({ ...steps.splice(place, 1)[0], t: rounded(t + 1e-6) }); // not a summary
     return true;
   }
 
   #describe(set, entries) {
     const indexes = entries.map(([index]) => index);
     const parts = [];
-    if (indexes.length) {
-      parts.push(
-        indexes.length > 1 ? `has entries ${indexes[0]} to ${indexes.at(-1)}` : `has entry ${indexes[0]}`,
-      );
-    }
+    if (set.term) parts.push(`is in term ${set.term}`);
+    if (indexes.length === 1) parts.push(`appends entry ${indexes[0]}`);
+    if (indexes.length > 1) parts.push(`has entries ${indexes[0]} to ${indexes.at(-1)}`);
+    if (set.durable) parts.push(`has its log on disk up to index ${set.durable}`);
     if (set.commit) parts.push(`commits up to index ${set.commit}`);
+    if (set.applied) parts.push(`applies up to index ${set.applied}`);
     if (set.sees !== undefined) parts.push(`is connected to ${set.sees || "no peer"}`);
     return parts.join(", ") || "state changes";
   }
@@ -209,10 +209,13 @@ class Recording {
     const peer = this.trace.lanes.indexOf(other);
     const t = this.#timeOf(name, at);
     if (peer < 0) return;
+    this.#postponePause(lane, t);
     const key = [isSent ? lane : peer, isSent ? peer : lane, kind, text].join(" ");
     if (isSent) {
       const message = { from: lane, to: peer, kind, text, sent: t, weight };
-      const step = this.#arrived.take(key);
+      let step = this.#arrived.take(key);
+      // A receipt from before the sender's first frame belongs to an earlier, identical message.
+      while (step?.t < this.#reachableSince[lane]) step = this.#arrived.take(key);
       this.trace.messages.push(message);
       if (step) this.#join(message, step);
       else this.#sent.put(key, message);

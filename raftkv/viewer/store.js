@@ -96,7 +96,7 @@ function showStore(members, recording, replay) {
     } catch (error) {
       Object.assign(one, { outcome: path === "kv/put" ? "unknown" : "fail", answer: error.message });
     }
-    one.end = now();
+    one.end = recording.nowAt(name);
     at("answer").textContent = `${name} after ${(performance.now() - begun).toFixed(1)} ms: ${one.answer}`;
     at("answer").title = `$ ${line}`;
     return one;

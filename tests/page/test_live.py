@@ -1,6 +1,7 @@
 """The live page in a real browser, with a real cluster."""
 
 import base64
+import json
 import re
 from pathlib import Path
 
@@ -11,6 +12,7 @@ from playwright.sync_api import expect
 from raftkv.client import SyncClient
 from raftkv.lab.cluster import LocalCluster, free_ports
 from tests.page.tab import Tab, assert_on_first_screen
+from tests.viewer.raft_order import effects_before_causes
 
 pytestmark = pytest.mark.e2e
 
@@ -84,6 +86,39 @@ def test_put_is_replayed_until_it_is_committed_everywhere(tab: Tab) -> None:
     page.get_by_label("speed").select_option("4")
     expect(page.locator("#live")).to_have_text("live")
     expect(page.locator("#stage .slot", has_text="x=replay").locator(".committed")).to_have_count(3)
+
+
+def test_saved_steps_show_no_effect_before_its_cause(tab: Tab, cluster: LocalCluster) -> None:
+    page = tab.page
+
+    def put(via: str, value: str, copies: int) -> None:
+        page.get_by_label("via").select_option(via)
+        page.get_by_label("value").fill(value)
+        tab.click("put")
+        expect(page.locator("#stage .slot", has_text=f"x={value}").locator(".committed")).to_have_count(
+            copies
+        )
+
+    tab.leader()
+    tab.click("record")
+    for member in ("n1", "n2", "n3"):
+        put(member, member, 3)
+    leader = tab.leader()
+    cluster.pause(leader)
+    try:
+        expect(page.locator("#opinions")).to_have_text(
+            re.compile(rf"^n\d, n\d report: (?!{leader})n\d leads")
+        )
+        put(min({"n1", "n2"} - {leader}), "two", 2)
+    finally:
+        cluster.resume(leader)
+    put(tab.leader(), "all", 3)
+    with page.expect_download() as download:
+        tab.click("save page")
+    saved = re.search(r'id="trace">(.*?)</script>', download.value.path().read_text(encoding="utf-8"))
+    document = json.loads(saved[1])
+    assert sum("commits" in step["text"] for step in document["steps"]) >= 14
+    assert list(effects_before_causes(document)) == []
 
 
 def test_killed_member_is_marked_and_the_new_leader_appears(tab: Tab, cluster: LocalCluster) -> None:

@@ -1,5 +1,7 @@
 """The events of the Ready loop: those that its node acts on, and the steps that code outside may observe."""
 
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Protocol
 
 from raftkv.raft import Entry, Message, PeerEvent, Snapshot
@@ -31,10 +33,22 @@ class Observer(Protocol):
 
 
 class StepObserver:
-    """Hooks that do nothing, on which the simulator's step checks are built.
+    """Hooks that do nothing, on which the simulator's step checks and the live page's frames are built.
 
     Each is called in the middle of a step, and must not change the node.
     """
+
+    @contextmanager
+    def observed_by(self, **hooks: Callable[..., None]) -> Iterator[None]:
+        """Replace the named hooks for the duration of the block."""
+        previous = {name: getattr(self, name) for name in hooks}
+        for name, hook in hooks.items():
+            setattr(self, name, hook)
+        try:
+            yield
+        finally:
+            for name, hook in previous.items():
+                setattr(self, name, hook)
 
     def received(self, message: Message) -> None:
         """Observe a peer's message, before the core gets it."""

@@ -1,8 +1,11 @@
 """``/raftkv/v1/live`` and the live page at ``/``, which draws the cluster from that stream.
 
-The stream consists of server-sent events, at most ten a second. Each is a frame: a JSON object with the
-changes in one member since the previous frame. A new viewer first receives the full state. A frame is built
-once however many viewers there are, and no work is done without viewers.
+The stream consists of server-sent events, which leave together ten times a second. Each is a frame: a JSON
+object with the changes in one member since the previous frame. A new viewer first receives the full state. A
+frame is built once however many viewers there are, and no work is done without viewers.
+
+Messages and events have their own times, but state has only the time at which its frame ends. So a frame ends
+early if the state has changed and something may follow from that: a message, or the response to a client.
 
 ::
 
@@ -15,15 +18,16 @@ once however many viewers there are, and no work is done without viewers.
      "skipped": 12}
 
 Every key but ``t`` is omitted when nothing has changed. A message consists of its time, whether it was sent
-(or received), the peer's name, its type, text and weight. A frame holds only its first messages and its
-newest entries; ``skipped`` counts the messages left out. The event for an injected fault also has ``fault``,
-with the fault's place, its description and, for a link, its ``ends``. The first frame has such an event for
-each fault that is in effect.
+(or received), the peer's name, its type, text and weight. A busy member reports only its first messages and
+its newest entries; ``skipped`` counts the messages left out. The event for an injected fault also has
+``fault``, with the fault's place, its description and, for a link, its ``ends``. The first frame has such an
+event for each fault that is in effect.
 """
 
 import asyncio
 import json
 import re
+from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from pathlib import Path
@@ -32,7 +36,7 @@ from typing import Any
 from aiohttp import web
 
 import raftkv
-from raftkv.raft import Message
+from raftkv.raft import Entry, Message
 from raftkv.server.api.debug.endpoints import error_response, member_name
 from raftkv.server.api.debug.message_tap import MessageTap
 from raftkv.server.api.http import replies, streams
@@ -51,12 +55,12 @@ from raftkv.server.node.display import (
 )
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.event_bus import EventBus
-from raftkv.trace import Event, FaultSet, describe
+from raftkv.trace import Event, FaultSet, LogTruncated, RoleChanged, describe
 from raftkv.viewer import LivePageText, live_page
 
 MAX_EVENTS = 200
-MAX_MESSAGES = 20
-"""Routine messages per frame; more are skipped, since a busy leader sends thousands a second.
+MAX_MESSAGES = 100
+"""Routine messages per broadcast; more are skipped, since a busy leader sends thousands a second.
 
 Election messages have their own, higher limit.
 """
@@ -66,15 +70,24 @@ MAX_ENTRIES = 20
 FIRST_ENTRIES = 60
 """Entries in the first frame."""
 
+MAX_EARLY_ITEMS = 60
+"""Frames that end early, plus their entries and events, per broadcast.
+
+Later changes get the time of the broadcast, and routine messages, which would precede them, are skipped.
+"""
+
 KEEPALIVE_SECONDS = 1.0
 """After this long without changes an empty frame is sent, to show that the member is alive."""
 
+PAUSE_SECONDS = 2.0
+"""After this long without a frame the process was paused, and a frame precedes its next message."""
+
 
 class LiveFrames:
-    """Builds one member's frames. Call ``start``, then ``next`` repeatedly, then ``stop``.
+    """Builds one member's frames. Call ``start``, then ``next`` for each broadcast, then ``stop``.
 
-    ``now`` is a monotonic clock in seconds. ``wall`` returns Unix time, which events are stamped with.
-    ``faults`` returns the injected faults that are in effect.
+    ``now`` is a monotonic clock in seconds. ``faults`` returns the injected faults that are in effect.
+    ``wall`` is accepted for compatibility, and not used.
     """
 
     def __init__(
@@ -87,33 +100,44 @@ class LiveFrames:
         *,
         faults: Callable[[], list[FaultSet]] = list,
     ) -> None:
+        self.on_early_frame: Callable[[dict[str, Any]], None] | None = None
+        """Receives the frames that end between two calls of ``next``. If it is None, no frame ends early."""
         self._node = node
         self._events = events
         self._tap = transport
         self._now = now
-        self._wall = wall
         self._faults = faults
         self._started_at = now()
         self._stack = ExitStack()
         self._messages: list[tuple[float, Message]] = []
+        self._heard: deque[tuple[float, Event]] = deque(maxlen=MAX_EVENTS)
         self._weights = MessageWeights()
-        self._elections = self._skipped = 0
+        self._routine = self._elections = self._early_items = self._skipped = 0
+        self._after_apply: asyncio.Handle | None = None
+        # What the viewers know from the frames so far.
         self._about: dict[str, Any] = {}
         self._state: dict[str, Any] = {}
         self._newest = (0, 0)
         self._sent_at = 0.0
 
     def start(self) -> None:
-        """Subscribe to the member's messages and events."""
-        self._listener = self._stack.enter_context(self._events.subscribe(MAX_EVENTS, lambda: None))
-        self._stack.enter_context(self._tap.observed_by(self._record))
+        """Subscribe to the member's messages, events and steps."""
         self._about, self._state = self.about(), self._state_now()
         self._newest, self._sent_at = self._end_of_log(), self._now()
+        self._routine = self._elections = self._early_items = self._skipped = 0
+        enter = self._stack.enter_context
+        self._listener = enter(self._events.subscribe(1, self._record_event))
+        enter(self._tap.observed_by(self._record))
+        enter(self._node.steps.observed_by(received=self._before_step, applying=self._before_apply))
 
     def stop(self) -> None:
-        """Unsubscribe."""
+        """Unsubscribe, and forget what no frame has reported."""
         self._stack.close()
+        if self._after_apply is not None:
+            self._after_apply.cancel()
+            self._after_apply = None
         self._messages.clear()
+        self._heard.clear()
 
     def whole(self) -> dict[str, Any]:
         """Return a frame with the full current state, for a new viewer."""
@@ -126,23 +150,64 @@ class LiveFrames:
         return frame
 
     def next(self) -> dict[str, Any] | None:
-        """Return the changes since the last call, or None if there are none and no keepalive frame is due."""
+        """Return the changes since the last frame, or None if there are none and no keepalive is due."""
+        self._routine = self._elections = self._early_items = 0
+        return self._end_frame()
+
+    def _end_frame(self) -> dict[str, Any] | None:
         now = self._now()
+        events = self._new_events()  # first: ``set`` has only what they leave to change
         about, state = self.about(), self._state_now()
         found = {
             "about": _changed(about, self._about),
             "set": _changed(state, self._state),
             "entries": self._new_entries(),
-            "events": self._new_events(now),
+            "events": events,
             "messages": self._new_messages(),
             "skipped": self._skipped,
         }
-        self._about, self._state, self._elections, self._skipped = about, state, 0, 0
+        self._about, self._state, self._skipped = about, state, 0
         changes = {name: value for name, value in found.items() if value}
         if not changes and now - self._sent_at < KEEPALIVE_SECONDS:
             return None
         self._sent_at = now
         return {"t": round(now, 6), **changes}
+
+    # ---------------------------------------------------------------- ending a frame early
+
+    def _end_if_changed(self) -> None:
+        """End the frame if the state has changed. The core must not be in the middle of a call."""
+        if self.on_early_frame is None or self._early_items >= MAX_EARLY_ITEMS:
+            return
+        status, shown = self._node.status(), self._state
+        matches = [peer.match_index for peer in status.peers.values()]
+        is_due = (
+            status.commit_index != shown["commit"]
+            or status.durable_index != shown["durable"]
+            or status.applied_index != shown["applied"]
+            or status.log.last_index != shown["last"]
+            or status.term != shown["term"]
+            or matches != [match for match, _ in shown["progress"].values()]
+            or self._heard  # such as a new role, a vote or a truncation
+            or self._now() - self._sent_at > PAUSE_SECONDS
+        )
+        if is_due and (frame := self._end_frame()) is not None:
+            self.on_early_frame(frame)
+            self._early_items += 1 + len(frame.get("entries", ())) + len(frame.get("events", ()))
+
+    def _before_step(self, message: Message) -> None:
+        """Report what a leader has appended and committed, before a higher term deposes it."""
+        if message.term > self._node.term and self._state["role"] == "leader" and self._node.is_leader():
+            self._end_if_changed()
+
+    def _before_apply(self, entry: Entry) -> None:
+        """End the frame when the Ready loop next yields, ahead of the clients that this entry wakes."""
+        if self._after_apply is None and self._early_items < MAX_EARLY_ITEMS:
+            self._after_apply = asyncio.get_running_loop().call_soon(self._end_after_apply)
+
+    def _end_after_apply(self) -> None:
+        self._after_apply = None
+        self._end_if_changed()
 
     # ---------------------------------------------------------------- state
 
@@ -182,13 +247,12 @@ class LiveFrames:
         return log.last_index, log.term(log.last_index) or 0
 
     def _new_entries(self) -> list[list[Any]]:
-        """Return the newest unsent entries, or the whole tail of the log if it has been overwritten."""
+        """Return the newest unsent entries, or all that were uncommitted if the log has been overwritten."""
         end, (index, term) = self._end_of_log(), self._newest
-        if end == self._newest:
-            return []
         self._newest = end
         is_longer = self._node.status().log.term(index) == term
-        return self._entries(max(index + 1 if is_longer else 1, end[0] - MAX_ENTRIES + 1))
+        unchanged = min(index, self._state["last"]) if is_longer else self._state["commit"]
+        return self._entries(max(unchanged, end[0] - MAX_ENTRIES) + 1)
 
     def _entries(self, low: int) -> list[list[Any]]:
         log = self._node.status().log
@@ -196,15 +260,41 @@ class LiveFrames:
 
     # ---------------------------------------------------------------- events
 
-    def _new_events(self, now: float) -> list[dict[str, Any]]:
+    def _record_event(self) -> None:
+        """Date an event by the clock of the messages. Its own time is from the wall clock, which can jump."""
         _, heard = self._listener.take()
-        ahead = self._wall() - now
-        return [self._event(one.event, min(now, one.at.timestamp() - ahead)) for one in heard]
+        self._heard.extend((self._now(), one.event) for one in heard)
+
+    def _new_events(self) -> list[dict[str, Any]]:
+        rows = []
+        while self._heard:
+            at, event = self._heard.popleft()
+            rows.append(self._event(event, at))
+            self._state |= rows[-1].get("set", {})
+        return rows
+
+    def _changes_of(self, event: Event) -> dict[str, Any]:
+        """Return what an event changes in the state that the viewers know.
+
+        A custom core's events are derived from its Writes, so a frame may have reported a later state.
+        """
+        changes, shown = event_state(event, self._node.config.name, self._name), self._state
+        if isinstance(event, LogTruncated):
+            is_late = self._newest[1] == event.term
+            return {} if is_late else {**changes, "durable": min(shown["durable"], changes["last"])}
+        if isinstance(event, RoleChanged) and shown["role"] == "leader":
+            status = self._node.status()
+            if status.term == shown["term"]:  # it may resign in the step that commits its removal
+                changes["commit"] = min(status.commit_index, shown["last"])
+        term = changes.get("term", shown["term"])
+        if term > shown["term"]:
+            return {"vote": "", "leader": "", **changes}
+        return changes if term == shown["term"] else {}
 
     def _event(self, event: Event, at: float) -> dict[str, Any]:
         text = describe(event, self._name, self._node.config.name)
         found = {"t": round(at, 6), "text": text, "weight": event_weight(event)}
-        found |= {"set": event_state(event, self._node.config.name, self._name), "rule": event_rule(event)}
+        found |= {"set": self._changes_of(event), "rule": event_rule(event)}
         if isinstance(event, FaultSet):
             found["fault"] = event._asdict()
         return {name: value for name, value in found.items() if value}
@@ -212,12 +302,14 @@ class LiveFrames:
     # ---------------------------------------------------------------- messages
 
     def _record(self, message: Message) -> None:
-        """Record a message for the next frame, or count it as skipped if the frame is full."""
+        """Record a message after the changes that preceded it, or count it as skipped."""
+        self._end_if_changed()
         if message_weight(message) > 1:
             self._elections += 1
             fits = self._elections <= MAX_ELECTION_MESSAGES
         else:
-            fits = len(self._messages) - self._elections < MAX_MESSAGES
+            self._routine += 1
+            fits = self._routine <= MAX_MESSAGES and self._early_items < MAX_EARLY_ITEMS
         if fits:
             self._messages.append((self._now(), message))
         else:
@@ -245,7 +337,7 @@ FRAME_SECONDS = 0.1
 MAX_VIEWERS = 64
 
 MAX_QUEUED_FRAMES = 50
-"""Frames queued for a slow viewer. When the queue is full its stream ends, and it may reconnect."""
+"""Broadcasts queued for a slow viewer. When the queue is full its stream ends, and it may reconnect."""
 
 
 class LiveEndpoint:
@@ -253,6 +345,8 @@ class LiveEndpoint:
 
     def __init__(self, frames: LiveFrames) -> None:
         self._frames = frames
+        self._unsent: list[dict[str, Any]] = []
+        frames.on_early_frame = self._unsent.append
         self._viewers: list[asyncio.Queue[bytes]] = []
         self._timer: asyncio.TimerHandle | None = None
 
@@ -277,7 +371,9 @@ class LiveEndpoint:
         return reply
 
     def _join(self, queue: asyncio.Queue[bytes]) -> None:
-        if not self._viewers:
+        if self._viewers:
+            self._send_frames()  # they are older than the new viewer's first frame
+        else:
             self._frames.start()
             self._schedule()
         queue.put_nowait(_event(self._frames.whole()))
@@ -289,21 +385,25 @@ class LiveEndpoint:
             self._timer.cancel()
             self._timer = None
             self._frames.stop()
+            self._unsent.clear()
 
     def _schedule(self) -> None:
-        """Schedule the next frame at a multiple of ``FRAME_SECONDS``, in step with other local members."""
+        """Schedule a broadcast at a multiple of ``FRAME_SECONDS``, in step with other local members."""
         loop = asyncio.get_running_loop()
         self._timer = loop.call_at((loop.time() // FRAME_SECONDS + 1) * FRAME_SECONDS, self._broadcast)
 
     def _broadcast(self) -> None:
         self._schedule()
-        frame = self._frames.next()
-        if frame is None:
-            return
-        event = _event(frame)
+        self._send_frames()
+
+    def _send_frames(self) -> None:
+        if (frame := self._frames.next()) is not None:
+            self._unsent.append(frame)
+        events = b"".join(map(_event, self._unsent))
+        self._unsent.clear()
         for queue in self._viewers:
-            if not queue.full():
-                queue.put_nowait(event)
+            if events and not queue.full():
+                queue.put_nowait(events)
 
 
 def _event(frame: dict[str, Any]) -> bytes:

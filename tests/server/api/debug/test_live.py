@@ -2,17 +2,22 @@
 
 import asyncio
 import json
+import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
 import aiohttp
 import pytest
 
+from raftkv.raft.messages import Heartbeat
 from raftkv.server.api.debug import live as live_page
-from raftkv.server.api.debug.live import sources_of
+from raftkv.server.api.debug.live import LiveFrames, sources_of
 from raftkv.server.config import Config
+from raftkv.server.runtime.event_bus import EventBus
+from raftkv.trace import LeaderChanged, LogTruncated, VoteCast, discard
 from tests.lab.faults.running import SECONDS, Member, configs, leader_of, running
 from tests.server.api.http.client import call
 from tests.waiting import until
@@ -126,6 +131,7 @@ async def test_messages_are_not_observed_without_viewers(tmp_path: Path) -> None
                 assert (await stream.next())["about"] == (await second.next())["about"]
                 assert len(frames._observers) == 1  # type: ignore[attr-defined]
             await until(lambda: not frames._observers)  # type: ignore[attr-defined]
+            assert member.server.node.steps.applying.__self__ is member.server.node.steps
 
 
 async def test_slow_viewer_is_disconnected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -139,6 +145,81 @@ async def test_too_many_viewers_are_refused(tmp_path: Path, monkeypatch: pytest.
     monkeypatch.setattr(live_page, "MAX_VIEWERS", 0)
     async with running(plain(tmp_path)) as [member]:
         assert "429" in (await call(port_of(member), "/raftkv/v1/live", method="GET")).status
+
+
+# ---------------------------------------------------------------- the order of changes
+
+
+@asynccontextmanager
+async def building(member: Member) -> AsyncIterator[tuple[LiveFrames, list[Frame], EventBus]]:
+    """Build frames without a timer. Yields the builder, its early frames, and a bus for made-up events."""
+    node, early, events = member.server.node, [], EventBus(discard, datetime.now)
+    frames = LiveFrames(node, events, node._transport, time.perf_counter, time.time)
+    frames.on_early_frame = early.append
+    frames.start()
+    try:
+        yield frames, early, events
+    finally:
+        frames.stop()
+
+
+async def test_commit_is_dated_before_the_response(tmp_path: Path) -> None:
+    async with running(plain(tmp_path)) as [member], building(member) as (_, early, _):
+        _, response = await member.put()
+        assert early[-1]["about"]["revision"] == int(response["header"]["revision"])
+        assert "commit" in early[-1]["set"]
+
+
+async def test_caller_without_early_frames_gets_every_change(tmp_path: Path) -> None:
+    async with running(plain(tmp_path)) as [member], building(member) as (frames, _, _):
+        frames.on_early_frame = None
+        await member.put()
+        await member.put()
+        assert sum(entry[3].startswith("put") for entry in frames.next()["entries"]) == 2
+
+
+async def test_each_broadcast_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(live_page, "MAX_EARLY_ITEMS", 4)
+    async with running(plain(tmp_path)) as [member], building(member) as (frames, early, _):
+        for _ in range(2):
+            early.clear()
+            for _ in range(6):
+                await member.put()
+            member.server.node._transport.notify(Heartbeat(7, 8, 1, 0, 0))
+            last = frames.next()
+            assert 0 < len(early) <= 4
+            assert (last["set"]["commit"], last["skipped"]) == (member.server.node.applied_index, 1)
+
+
+async def test_events_leave_a_possible_state(tmp_path: Path) -> None:
+    async with running(plain(tmp_path)) as [member], building(member) as (frames, _, events):
+        state = frames.whole()["set"]
+        term, last = state["term"], state["last"]
+        events.emit(LogTruncated(last, term))  # late: the log already ends in that term
+        events.emit(LeaderChanged(0, term + 1))
+        events.emit(VoteCast(7, term, granted=True, pre_vote=False))  # late: that term is over
+        events.emit(LogTruncated(last, term + 1))
+        frame = frames.next()
+        assert [event.get("set") for event in frame["events"]] == [
+            None,
+            {"term": term + 1, "vote": "", "leader": ""},
+            None,
+            {"last": last - 1, "durable": min(state["durable"], last - 1)},
+        ]
+        assert [entry[0] for entry in frame["entries"]] == [frame["set"]["last"]] == [last]
+
+
+async def test_second_viewer_gets_nothing_older_than_its_first_frame(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(live_page, "FRAME_SECONDS", 1e9)  # only a new viewer causes a broadcast
+    async with running(plain(tmp_path)) as [member], viewing(member) as first:
+        await first.next()
+        await member.put()
+        async with viewing(member) as second:
+            joined = await second.next()
+            assert await first.until(lambda frame: frame["t"]) < joined["t"]
+            await member.put()
+            async with viewing(member):
+                assert await second.until(lambda frame: frame["t"]) > joined["t"]
 
 
 # ---------------------------------------------------------------- the page itself
