@@ -156,11 +156,12 @@ class LiveFrames:
 
     def _end_frame(self) -> dict[str, Any] | None:
         now = self._now()
-        events = self._new_events()  # first: ``set`` has only what they leave to change
+        before_events = dict(self._state)  # ``set`` must be right whether or not a viewer applies them
+        events = self._new_events()
         about, state = self.about(), self._state_now()
         found = {
             "about": _changed(about, self._about),
-            "set": _changed(state, self._state),
+            "set": _changed(state, before_events) | _changed(state, self._state),
             "entries": self._new_entries(),
             "events": events,
             "messages": self._new_messages(),

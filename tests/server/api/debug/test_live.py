@@ -116,6 +116,7 @@ async def test_election_event_cites_its_raft_rule(tmp_path: Path) -> None:
 
             def elected(frame: Frame) -> Any:
                 found = [one for one in frame.get("events", ()) if one["text"].startswith("became leader")]
+                assert not found or frame["set"]["role"] == "leader", "a viewer may ignore events"
                 return found[0] if found else None
 
             event = await stream.until(elected)
