@@ -28,6 +28,7 @@ from raftkv.errors import (
 )
 from raftkv.raft import NO_NODE, ChangeKind
 from raftkv.server.node.renewals import MAX_BATCH_LEASES, RenewalBatcher
+from raftkv.server.node.slots import Slots
 from raftkv.server.node.transport import Transport
 
 MAX_OVERDUE_RPCS = 32
@@ -212,8 +213,8 @@ class LeaderRpc:
         self._renewals = RenewalBatcher(self._send_renewals)
         self._overdue: set[asyncio.Task[Any]] = set()
         # By leader, so that the queries to a stalled one do not hold up those to its successor.
-        self._query_slots: dict[int, asyncio.Semaphore] = defaultdict(
-            lambda: asyncio.Semaphore(MAX_IN_FLIGHT_QUERIES)
+        self._query_slots: dict[int, Slots] = defaultdict(
+            lambda: Slots(MAX_IN_FLIGHT_QUERIES, backlog_seconds=timeout / 2)
         )
 
     def leader_changed(self) -> None:

@@ -15,6 +15,7 @@ from raftkv.server.node.leader_rpc import (
     TimeToLive,
     encode_rpc_response,
 )
+from raftkv.server.node.slots import Slots
 from tests.server.node.simulated import on_virtual_time
 from tests.server.node.test_renewals import PAUSE, Follower, settle
 from tests.virtual_time import skip_waits
@@ -53,7 +54,7 @@ async def test_requests_end_however_far_the_loop_lags(forwarded, lag):
 
 @pytest.mark.parametrize(("count", "seconds"), [(1000, 0.05), (250, 1.6)])
 @on_virtual_time
-async def test_a_burst_of_queries_is_answered_in_order_over_few_connections(count, seconds):
+async def test_a_burst_of_queries_is_answered_over_few_connections(count, seconds):
     follower = Follower()
     tasks = await query(follower, count)
     while in_flight(follower):
@@ -62,7 +63,7 @@ async def test_a_burst_of_queries_is_answered_in_order_over_few_connections(coun
         answer_all(follower)
         await settle()
     assert [task.result() for task in tasks] == [[59, 60]] * count
-    assert follower.sent == [(2, TimeToLive(lease)) for lease in range(count)]
+    assert sorted(follower.sent) == [(2, TimeToLive(lease)) for lease in range(count)]
 
 
 @on_virtual_time
@@ -121,3 +122,43 @@ async def test_a_stopping_member_sends_no_waiting_query():
     follower.rpc.stop()
     assert set(map(type, await asyncio.gather(*tasks, return_exceptions=True))) == {NodeStopped}
     assert len(follower.sent) == MAX_IN_FLIGHT_QUERIES
+
+
+class DistantFollower(Follower):
+    """A follower whose leader answers each query after a second."""
+
+    async def call(self, peer, request, seconds):
+        await asyncio.sleep(1)
+        return encode_rpc_response([59, 60])
+
+
+@on_virtual_time
+async def test_under_a_steady_overload_the_slots_go_on_giving_answers():
+    follower, tasks, per_second = DistantFollower(), [], 2 * MAX_IN_FLIGHT_QUERIES
+    for _ in range(30 * per_second):
+        tasks += await query(follower, 1)
+        await asyncio.sleep(1 / per_second)
+    results = await asyncio.gather(*tasks, return_exceptions=True)
+    assert results.count([59, 60]) >= 30 * MAX_IN_FLIGHT_QUERIES
+
+
+@on_virtual_time
+async def test_no_worker_of_a_pool_starves():
+    follower = DistantFollower()
+
+    async def work():
+        for _ in range(10):
+            assert await follower.rpc.call_with_retry(TimeToLive(7)) == [59, 60]
+
+    await asyncio.gather(*(work() for _ in range(3 * MAX_IN_FLIGHT_QUERIES)))
+
+
+@on_virtual_time
+async def test_a_waiter_that_is_cancelled_as_it_gets_a_slot_passes_it_on():
+    slots = Slots(1, backlog_seconds=1)
+    async with slots:
+        first, second = (asyncio.create_task(slots.__aenter__()) for _ in range(2))
+        await settle()
+    first.cancel()
+    await settle()
+    assert first.cancelled() and second.done()
