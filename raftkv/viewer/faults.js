@@ -181,7 +181,7 @@ function showFaults(members, crashed) {
     showCommand(`kill ${name}`);
     buttons[0].click();
     at("member-commands").append(crash, ` commands for ${name}:`, ...buttons);
-    at("outcome").textContent = "Run it in a terminal.";
+    at("outcome").textContent = "Run it in a terminal, with your --data, if any.";
   }
 
   return { toggleLink, showMember };

@@ -127,6 +127,7 @@ class Recording {
     const lane = this.lane(name);
     const t = this.#timeOf(name, frame.t);
     if (frame.skipped) this.#skipped[lane] = t;
+    if (frame.about?.begun) this.#addRestart(lane, this.#timeOf(name, frame.about.begun));
     this.#lastFrame[lane] = t;
     const state = this.crashed.has(name) ? "down" : "up";
     for (const event of frame.events ?? []) if (state === "up" || event.fault) this.#event(lane, name, event);
@@ -156,6 +157,13 @@ class Recording {
       weight = add.length || VISIBLE_CHANGES.some((name) => set[name]) ? 1 : 0;
     }
     this.#add({ t, lane, text, weight, ...(set && { set }), ...(add.length && { add }) });
+  }
+
+  // A restarted member talks to its peers before this page has reconnected. It must not be drawn as down then.
+  #addRestart(lane, t) {
+    if (this.#known[lane].state !== "down" || !(t > this.#lastFrame[lane])) return;
+    const text = "restarts; its steps are missing until this page has reconnected";
+    this.#add({ t, lane, text, weight: 2, set: this.#different(lane, { state: "unseen" }) });
   }
 
   // The reports from just before a pause arrive after it. If `t` is the time of one, move the pause behind it

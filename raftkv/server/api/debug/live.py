@@ -37,6 +37,7 @@ from aiohttp import web
 
 import raftkv
 from raftkv.raft import Entry, Message
+from raftkv.raft.messages import AppendEntries
 from raftkv.server.api.debug.endpoints import error_response, member_name
 from raftkv.server.api.debug.message_tap import MessageTap
 from raftkv.server.api.http import replies, streams
@@ -113,7 +114,7 @@ class LiveFrames:
         self._heard: deque[tuple[float, Event]] = deque(maxlen=MAX_EVENTS)
         self._weights = MessageWeights()
         self._routine = self._elections = self._early_items = self._skipped = 0
-        self._after_apply: asyncio.Handle | None = None
+        self._after_yield: asyncio.Handle | None = None
         # What the viewers know from the frames so far.
         self._about: dict[str, Any] = {}
         self._state: dict[str, Any] = {}
@@ -133,9 +134,9 @@ class LiveFrames:
     def stop(self) -> None:
         """Unsubscribe, and forget what no frame has reported."""
         self._stack.close()
-        if self._after_apply is not None:
-            self._after_apply.cancel()
-            self._after_apply = None
+        if self._after_yield is not None:
+            self._after_yield.cancel()
+            self._after_yield = None
         self._messages.clear()
         self._heard.clear()
 
@@ -197,17 +198,26 @@ class LiveFrames:
             self._early_items += 1 + len(frame.get("entries", ())) + len(frame.get("events", ()))
 
     def _before_step(self, message: Message) -> None:
-        """Report what a leader has appended and committed, before a higher term deposes it."""
+        """Report what a leader has appended and committed, before a higher term deposes it.
+
+        Also report the entries that a follower appends, before they reach its disk.
+        """
         if message.term > self._node.term and self._state["role"] == "leader" and self._node.is_leader():
             self._end_if_changed()
+        if isinstance(message, AppendEntries) and message.entries:
+            self._end_at_next_yield()
 
     def _before_apply(self, entry: Entry) -> None:
-        """End the frame when the Ready loop next yields, ahead of the clients that this entry wakes."""
-        if self._after_apply is None and self._early_items < MAX_EARLY_ITEMS:
-            self._after_apply = asyncio.get_running_loop().call_soon(self._end_after_apply)
+        """Report that an entry is applied, before its client gets the response."""
+        self._end_at_next_yield()
 
-    def _end_after_apply(self) -> None:
-        self._after_apply = None
+    def _end_at_next_yield(self) -> None:
+        """End the frame when the Ready loop next yields, ahead of the tasks that its step wakes."""
+        if self._after_yield is None and self._early_items < MAX_EARLY_ITEMS:
+            self._after_yield = asyncio.get_running_loop().call_soon(self._end_after_yield)
+
+    def _end_after_yield(self) -> None:
+        self._after_yield = None
         self._end_if_changed()
 
     # ---------------------------------------------------------------- state

@@ -171,6 +171,17 @@ async def test_commit_is_dated_before_the_response(tmp_path: Path) -> None:
         assert "commit" in early[-1]["set"]
 
 
+async def test_follower_appends_before_it_has_the_entry_on_disk(tmp_path: Path) -> None:
+    async with running(configs(tmp_path, 2)) as members:
+        leader = leader_of(members)
+        (follower,) = (member for member in members if member is not leader)
+        await follower.put()
+        async with building(follower) as (_, early, _):
+            await leader.put()
+            appended = [frame["set"] for frame in early if "entries" in frame][-1]
+            assert appended.get("durable", 0) < appended["last"]
+
+
 async def test_caller_without_early_frames_gets_every_change(tmp_path: Path) -> None:
     async with running(plain(tmp_path)) as [member], building(member) as (frames, _, _):
         frames.on_early_frame = None
