@@ -233,8 +233,11 @@ def _data_option(arguments: argparse.Namespace, *, also_default: bool) -> dict[s
 
 
 def _readable_layout(arguments: argparse.Namespace) -> "Layout | None":
+    from raftkv.lab.cluster.layout import load
+
     with suppress(RaftKvError, OSError):  # a hint must not hide the error that it is for
-        return find_layout(arguments)
+        if layout := find_layout(arguments):
+            return load(layout.root.resolve())  # a temporary cluster is behind a link
     return None
 
 

@@ -94,7 +94,9 @@ def test_endpoints_in_the_environment_do_not_divert_a_hint(suggest, monkeypatch)
 
 
 def test_down_names_a_temporary_cluster_because_it_deletes_it(here, suggest):
-    layout.save(layout.load(here.root)._replace(temporary=str(here.root)))
+    target = here.root.rename(here.directory / "elsewhere")
+    here.root.symlink_to(target)
+    layout.save(layout.load(target)._replace(temporary=str(here.root)))
     assert suggest("heal", "down; up") == "down --data ROOT; up --data ROOT"
 
 

@@ -142,8 +142,9 @@ class ClusterFaults:
 
     def __init__(self, layout: Layout, unreachable: Collection[str] = ()) -> None:
         if not layout.chaos:
+            loss = ", which deletes its temporary data" if layout.temporary else ""
             raise WrongArguments(
-                f"fault injection is disabled in this cluster; to restart it with fault injection: "
+                f"fault injection is disabled in this cluster; to restart it with fault injection{loss}: "
                 f"{' && '.join(command_hints('down', 'up --chaos'))}"
             )
         self._members = layout.members
