@@ -55,6 +55,7 @@ venv_suits_python() {
 make_venv() {
     # The scripts in a moved or copied .venv still point to the old location.
     if venv_suits_python && fits "$python" && grep -qF "$python" "$venv/bin/pip" 2>/dev/null; then return; fi
+    if [ -e "$venv/.installed-run" ]; then say ".venv has moved, or its Python has changed"; fi
     base=$(find_python)
     say "making .venv with $base"
     "$base" -P -m venv --clear "$venv" >&2 ||
@@ -72,7 +73,7 @@ pip() { # a progress message, then pip's arguments; pip's output is shown only i
         die "a package has no wheel for $("$python" --version) on this system, and pip could not compile it" \
             "(log: $venv/install.log). Install a compiler and Python's headers (on Debian and Ubuntu:" \
             "apt install build-essential python3-dev; some packages need Rust too)." \
-            "Or install a Python from 3.11 to 3.15, for which most systems have wheels, and delete $venv."
+            "If that Python is newer than 3.15, you can instead install an older one, and delete $venv."
     fi
     die "pip could not install it (log: $venv/install.log). Is the package index reachable from here?"
 }

@@ -163,7 +163,7 @@ def warning_lines(record: Record) -> list[str]:
 def _rule_with_evidence(rule: BrokenRule) -> list[str]:
     when = "" if rule["time"] is None else f"at {rule['time']:.1f} s, "
     if (rule["time"] or 0) < 0:
-        when += "before the workload began, "
+        when = "before the workload began, "
     details = [when + rule["detail"], *rule["evidence"]]
     return [f"broken rule ({rule['source']}): {rule['statement']}", *(f"  {line}" for line in details)]
 

@@ -1,4 +1,4 @@
-"""What a run that did not fail is accused of, on scripted messages."""
+"""Warnings about broken rules in a run that did not fail, on scripted messages."""
 
 import json
 from itertools import count
