@@ -194,9 +194,17 @@ class SimLoop(asyncio.BaseEventLoop):
         return self.create_task(work, name=name, context=context)
 
     def create_task(  # type: ignore[override]
-        self, coro: Coroutine[Any, Any, T], *, name: str | None = None, context: Context | None = None
+        self,
+        coro: Coroutine[Any, Any, T],
+        *,
+        name: str | None = None,
+        context: Context | None = None,
+        eager_start: bool | None = None,
     ) -> "asyncio.Task[T]":
-        """Start a task and register it with its owner, which keeps it referenced until ``close_tasks``."""
+        """Start a task and register it with its owner, which keeps it referenced until ``close_tasks``.
+
+        ``eager_start``, from Python 3.14, is ignored, so that a run is the same on every Python.
+        """
         task = asyncio.Task(coro, loop=self, name=name, context=context)
         owner = OWNER.get() if context is None else context.get(OWNER)
         if owner is not None:
