@@ -357,7 +357,6 @@ class LiveEndpoint:
     def __init__(self, frames: LiveFrames) -> None:
         self._frames = frames
         self._unsent: list[dict[str, Any]] = []
-        frames.on_early_frame = self._unsent.append
         self._viewers: list[asyncio.Queue[bytes]] = []
         self._timer: asyncio.TimerHandle | None = None
 
@@ -385,6 +384,7 @@ class LiveEndpoint:
         if self._viewers:
             self._send_frames()  # they are older than the new viewer's first frame
         else:
+            self._frames.on_early_frame = self._unsent.append
             self._frames.start()
             self._schedule()
         queue.put_nowait(_event(self._frames.whole()))
