@@ -18,7 +18,7 @@ def search(mutant, seconds):
 
     Returns the CPU time, the number of finished seeds, and the failed check ("" if the mutant survived).
     """
-    command = [sys.executable, "-m", "tests.tools.score.mutated", str(seconds), mutant.path]
+    command = [sys.executable, "-P", "-m", "tests.tools.score.mutated", str(seconds), mutant.path]
     command += ["sim", "run", "--json", "--jobs", "1", "--time", ENDLESS_TIME]
     with tempfile.TemporaryFile("w+") as output:
         pipes = {"stdin": subprocess.PIPE, "stdout": output, "stderr": subprocess.STDOUT}

@@ -61,7 +61,7 @@ def test_vote_that_the_wal_only_remembers_is_caught(cluster: SimCluster, monkeyp
     cluster.world.subscribe(DurabilityCheck(cluster.world))
     node = cluster.member(1).node
     cluster.play("isolate n1 both")
-    for candidate, last, failed in ((2, 0, []), (3, 99, [CHECK, WRITTEN])):
+    for candidate, last, failed in ((2, 0, []), (3, 99, [WRITTEN, CHECK])):
         node.receive(RequestVote(candidate, 1, 100, last, last, transfer=True))
         cluster.run(0.1)
         assert [one.check for one in cluster.world.failures] == failed
