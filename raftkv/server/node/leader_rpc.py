@@ -34,8 +34,11 @@ from raftkv.server.node.transport import Transport
 MAX_OVERDUE_RPCS = 32
 """RPCs that a member keeps in flight after sending them again. Each takes a connection of the leader."""
 
-MAX_IN_FLIGHT_QUERIES = 64
-"""Time-to-live queries that a member has in flight to one leader; further ones wait until their deadlines."""
+MAX_IN_FLIGHT_QUERIES = 80
+"""Time-to-live queries that a member has in flight to one leader; further ones wait until their deadlines.
+
+Those of three followers fit into the leader's peer port. A lower limit would fail bursts on slow networks.
+"""
 
 
 class ChangeMembers(NamedTuple):
