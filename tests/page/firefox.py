@@ -15,8 +15,8 @@ TIMEOUT_SECONDS = 300
 class Firefox:
     """A session. Looking for an element waits until it is there."""
 
-    def __init__(self, connection):
-        self._stream = connection.makefile("rwb")
+    def __init__(self, stream):
+        self._stream = stream
         self._receive()  # the greeting
         self.send("WebDriver:NewSession", timeouts={"implicit": TIMEOUT_SECONDS * 1000})
 
@@ -59,7 +59,10 @@ def firefox(profile, site_port):
     ) as process:
         try:
             assert any(b"Listening on port" in line for line in process.stdout), "Firefox did not start"
-            with socket.create_connection(("127.0.0.1", port), TIMEOUT_SECONDS) as connection:
-                yield Firefox(connection)
+            with (
+                socket.create_connection(("127.0.0.1", port), TIMEOUT_SECONDS) as connection,
+                connection.makefile("rwb") as stream,
+            ):
+                yield Firefox(stream)
         finally:
             process.terminate()
