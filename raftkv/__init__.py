@@ -2,6 +2,6 @@
 
 from raftkv import _moved
 
-__version__ = "0.9.1"
+__version__ = "0.9.2"
 
 _moved.install()

@@ -61,6 +61,7 @@ KNOWN = {
     "0.7.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
     "0.8.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
     "0.9.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
+    "0.9.1": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
 }
 *_, LATEST = RELEASES
 

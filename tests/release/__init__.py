@@ -24,6 +24,7 @@ RELEASES = {
     "0.7.0": "25be3d71",
     "0.8.0": "99380232",
     "0.9.0": "0daf91fe",
+    "0.9.1": "3884d98f",
 }
 """The commit of each released version."""
 

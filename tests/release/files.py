@@ -536,6 +536,22 @@ def read_chaos_story(directory):
     }
 
 
+def write_warned_run(directory):
+    """A run that passed, with a warning about a broken rule that no client noticed."""
+    from tests.lab.chaos.nemesis.virtual_nodes import virtual_run
+
+    (directory / "run").mkdir()
+    with pytest.MonkeyPatch.context() as patch:
+        flags = {"faults": "none", "seconds": 3, "latency": 20}
+        virtual_run(patch, directory / "run", "early-commit", writes_files=True, **flags)
+
+
+def read_warned_run(directory):
+    (result,) = json.loads(run(directory, "chaos", "check", "run", "--json"))
+    (rule,) = re.findall(r"warning: broken rule \((.*?)\)", "\n".join(result["notes"]))
+    return {"verdict": result["verdict"], "figures": result["figures"], "rule": rule}
+
+
 def parse_history(path, model):
     runs = {
         "watch": checkers.read_watches,
@@ -718,6 +734,7 @@ KINDS = {
     "chaos-run": (write_chaos_run, read_chaos_run),
     "chaos-story": (write_chaos_story, read_chaos_story),
     "interrupted-run": (write_interrupted_run, read_interrupted_run),
+    "warned-run": (write_warned_run, read_warned_run),
     "scenarios": (write_scenarios, read_scenarios),
     "schedules": (write_schedules, read_schedules),
     "core-records": (write_core_records, read_core_records),

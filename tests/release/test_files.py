@@ -30,6 +30,7 @@ UNCHANGED = {
     "0.7.0": tuple(files.KINDS.keys() - {"chaos-run", *MOVES}),
     "0.8.0": tuple(files.KINDS.keys() - {"chaos-run", "chaos-story", "restored-cluster", "moved-wal"}),
     "0.9.0": tuple(files.KINDS.keys() - {"chaos-story", "interrupted-run", *DOWNLOADS}),
+    "0.9.1": tuple(files.KINDS.keys() - {"interrupted-run", "warned-run"}),
 }
 """Kinds of files that have the format of the release before. Only ``--long`` reads both."""
 
@@ -41,6 +42,7 @@ BY_DEFAULT = files.KINDS.keys() - {
     "kit",
     "chaos-story",
     "interrupted-run",
+    "warned-run",
     "restored-cluster",
     "moved-wal",
     *MOVES,
