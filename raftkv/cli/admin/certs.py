@@ -2,9 +2,10 @@
 
 import argparse
 import re
+from collections.abc import Iterator
 from pathlib import Path
 
-from raftkv.cli.output import Summary, print_result
+from raftkv.cli.output import Summary, print_result, print_stderr
 from raftkv.errors import ConfigError
 
 _CLIENT = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]*")
@@ -37,7 +38,28 @@ def run(arguments: argparse.Namespace) -> int:
             raise ConfigError(f"--host {host}: use a host name or an IP address, without a port")
     directory = Path(arguments.directory)
     made = certs.make(directory, hosts, clients, arguments.days, renews=arguments.renew)
-    lines = [f"created {path}" for path in made] or ["all files exist; --renew reissues the certificates"]
+    lines = [f"created {path}" for path in made] or ["all certificates exist; --renew reissues them"]
     values = {"folder": str(directory), "made": made}
     print_result(Summary([*lines, USAGE_EXAMPLE.format(directory, clients[0])], values), arguments)
+    for warning in _warnings(directory, clients, renews=arguments.renew):
+        print_stderr(f"raftkv: warning: {warning}")
     return 0
+
+
+def _warnings(directory: Path, clients: list[str], *, renews: bool) -> Iterator[str]:
+    """Name the certificates that their CA has not signed, and those that ``--renew`` has left out.
+
+    Reissuing them unasked could undo a revocation.
+    """
+    from raftkv.lab.cluster import certs
+
+    for name in (*certs.MEMBER_FILES, *filter(_CLIENT.fullmatch, certs.clients_in(directory))):
+        is_client = name not in certs.MEMBER_FILES
+        if not certs.is_trusted(directory, name):
+            problem = f"is not signed by the current {certs.signer_of(name)}.pem"
+        elif renews and is_client and name not in clients:
+            problem = "was not renewed"
+        else:
+            continue
+        flags = f"--renew --client {name}" if is_client else "--renew"
+        yield f"{directory / name}.pem {problem}; to reissue it, run this command with {flags}"

@@ -233,9 +233,8 @@ def _add_certs(subparsers: Any) -> None:
     text = "user to issue a client certificate for; may be repeated (default: root)"
     add("--client", action="append", metavar="NAME", help=text)
     add("--days", type=positive, default=365, metavar="N", help="validity in days (default: 365)")
-    add(
-        "--renew", action="store_true", help="reissue existing certificates, keeping the CAs and private keys"
-    )
+    text = "reissue the certificates of the members and of each --client, keeping the CAs and private keys"
+    add("--renew", action="store_true", help=text)
 
 
 def _add_wal(subparsers: Any) -> None:

@@ -5,19 +5,23 @@ cluster. NAME.pem is a certificate and NAME-key.pem its key, for ``ca``, ``serve
 each client.
 """
 
+import os
 import socket
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from datetime import timedelta
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from raftkv.errors import ConfigError
 from raftkv.tls import generate
 from raftkv.tls.contexts import utc_now
 
 LOOPBACK_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 CLIENT_CA: Final = "ca"
 PEER_CA: Final = "peer-ca"
-RESERVED_NAMES: Final = frozenset({CLIENT_CA, PEER_CA, "server", "peer"})
+CA_NAMES: Final = {CLIENT_CA: "raftkv clients", PEER_CA: "raftkv members"}
+MEMBER_FILES: Final = ("server", "peer")
+RESERVED_NAMES: Final = frozenset({*CA_NAMES, *MEMBER_FILES})
 """File names that are not available for client certificates."""
 
 
@@ -39,37 +43,82 @@ def make(
     *,
     renews: bool = False,
     leeway: int = 0,
+    required: Collection[str] | None = None,
 ) -> list[str]:
     """Create the missing certificates and return their paths. Raises ConfigError or OSError.
 
     ``hosts`` are the members' addresses besides this machine's; adding one reissues the members'
     certificates. A certificate that expires within ``leeway`` days is also reissued, and ``renews`` reissues
     all except the CAs. Existing keys are kept.
+
+    A CA's certificate is never replaced. If a CA must sign and its key is away, nothing is written. A caller
+    that only starts a server names the certificates that are ``required`` for that. A missing key is then
+    an error only if one of those is missing or has expired.
     """
-    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    made = []
-    signers = {}
-    for file, title in ((CLIENT_CA, "raftkv clients"), (PEER_CA, "raftkv members")):
-        authority = generate.load(directory, file)
-        if authority is None:
-            authority = generate.authority(title)
-            made.append(generate.save(directory, file, authority))
-        signers[file] = authority
-    end = utc_now() + timedelta(days=days)
+    authorities = {file: _authority(directory, file) for file in CA_NAMES}
+    issued = {
+        file: authority
+        for file, authority in authorities.items()
+        if authority and not (directory / f"{file}.pem").exists()
+    }
+    now, blocked = utc_now(), []
     for request in _requests(hosts, clients):
         old = generate.load(directory, request.file)
         old_hosts = [] if old is None else old.hosts
-        soon = utc_now() + timedelta(days=leeway)
-        expiring = old is not None and old.certificate.not_valid_after_utc < soon
+        time_left = timedelta(0) if old is None else old.certificate.not_valid_after_utc - now
         lacks_a_host = any(host not in old_hosts for host in request.hosts)
-        if old is None or renews or expiring or lacks_a_host:
+        if not (renews or lacks_a_host or time_left <= timedelta(days=leeway)):
+            continue
+        if signer := authorities[request.signer]:
             names = list(dict.fromkeys((*old_hosts, *request.hosts)))
             key = None if old is None else old.key
-            new = generate.signed(
-                request.name, names, request.uses, signers[request.signer], end=end, key=key
+            issued[request.file] = generate.signed(
+                request.name, names, request.uses, signer, end=now + timedelta(days=days), key=key
             )
-            made.append(generate.save(directory, request.file, new))
-    return made
+        elif required is None or (request.file in required and time_left <= timedelta(0)):
+            blocked.append(request)
+    if blocked:
+        unsigned = ", ".join(f"{request.file}.pem" for request in blocked)
+        keys = sorted({str(directory / f"{request.signer}-key.pem") for request in blocked})
+        raise ConfigError(
+            f"cannot issue {unsigned} without the CA's key, so no certificate was written; "
+            f"bring back {' and '.join(keys)}, and run the command again"
+        )
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    return [generate.save(directory, file, signed) for file, signed in issued.items()]
+
+
+def _authority(directory: Path, file: str) -> generate.Signed | None:
+    """Return a CA, or None if its key is away. One without a certificate gets a new one, not yet saved."""
+    certificate, key = generate.paths_of(directory, file)
+    if os.path.lexists(certificate):  # a link to a disk that is not mounted counts too
+        return generate.load(directory, file)
+    # With the same name and key, whatever the CA has signed stays valid.
+    return generate.authority(CA_NAMES[file], generate.load_key(key) if os.path.lexists(key) else None)
+
+
+def clients_in(directory: Path) -> list[str]:
+    """Return the clients that have a certificate in a directory, with or without their keys."""
+    return [
+        path.stem
+        for path in sorted(directory.glob("*.pem"))
+        if path.stem not in RESERVED_NAMES
+        and any(one.subject.rfc4514_string() == f"CN={path.stem}" for one in generate.certificates_in(path))
+    ]
+
+
+def signer_of(file: str) -> str:
+    """Return the CA that signs a member's or a client's certificate."""
+    return PEER_CA if file == "peer" else CLIENT_CA
+
+
+def is_trusted(directory: Path, file: str) -> bool:
+    """Return whether a CA in the directory has signed a certificate. A CA's file may hold several."""
+    return any(
+        generate.is_signed_by(certificate, issuer)
+        for certificate in generate.certificates_in(directory / f"{file}.pem")
+        for issuer in generate.certificates_in(directory / f"{signer_of(file)}.pem")
+    )
 
 
 def _requests(hosts: Sequence[str], clients: Sequence[str]) -> list[CertificateRequest]:

@@ -292,6 +292,8 @@ class LocalCluster:
                     f"--force-new-cluster: {names_of(others)} still have their data, and would go on as a "
                     f"second cluster. Keep them with {command_hint('up')}; or kill them and delete their data"
                 )
+            if self.layout.tls:
+                layouts.make_certificates(self.layout)  # if this fails, the member must keep running
             self._stop_members([member])
             if pid := serving_pid(self.layout, member):
                 raise PortsInUse(f"{member.name} was started by hand, as pid {pid}; stop that process first")

@@ -134,7 +134,12 @@ class ApiServer:
             self.directory.mkdir(mode=0o700, exist_ok=True)
             files.write_atomically(self._settings, json.dumps(settings._asdict()).encode())
         certs.make(
-            self._certs, hosts=[], clients=[_SIGNING_KEY], days=CERTIFICATE_DAYS, leeway=RENEW_WITHIN_DAYS
+            self._certs,
+            hosts=[],
+            clients=[_SIGNING_KEY],
+            days=CERTIFICATE_DAYS,
+            leeway=RENEW_WITHIN_DAYS,
+            required=("server", _SIGNING_KEY),
         )
         files.write_atomically(self._tokens, f"{settings.token},admin,admin,system:masters\n".encode())
         self.write_kubeconfig(settings)

@@ -271,11 +271,19 @@ def is_token_private(layout: Layout) -> bool:
 def make_certificates(layout: Layout) -> None:
     """Create missing certificates, and renew those that expire within ``RENEW_WITHIN_DAYS``.
 
-    Raises ``ConfigError`` if the package ``cryptography`` is not installed.
+    Raises ``ConfigError`` if the package ``cryptography`` is not installed, or if the members lack a
+    valid certificate and its CA's key is away.
     """
     from raftkv.lab.cluster import certs
 
-    certs.make(layout.certs, hosts=[], clients=["root"], days=CERTIFICATE_DAYS, leeway=RENEW_WITHIN_DAYS)
+    certs.make(
+        layout.certs,
+        hosts=[],
+        clients=["root"],
+        days=CERTIFICATE_DAYS,
+        leeway=RENEW_WITHIN_DAYS,
+        required=certs.MEMBER_FILES,
+    )
 
 
 def temporary_directory() -> Path:
