@@ -41,12 +41,23 @@ class Workspace:
         return file
 
     def reset(self, lesson: Lesson) -> Path:
-        """Replace the answer with a fresh stub, and return the path of the backup."""
+        """Replace the answer with a fresh stub, and return the path of the backup.
+
+        The previous backup becomes the last of the ``older_backups``.
+        """
         file = self.begun(lesson)
         backup = file.with_suffix(".py.old")
+        if backup.exists():
+            number = max(self.older_backups(lesson), default=0) + 1
+            backup.rename(f"{backup}.{number}")
         file.replace(backup)
         self.start(lesson)
         return backup
+
+    def older_backups(self, lesson: Lesson) -> dict[int, Path]:
+        """Return the files ``NAME.py.old.1``, ``NAME.py.old.2``, ... by their numbers. 1 is the oldest."""
+        paths = self._directory.glob(f"{lesson.name}.py.old.*")
+        return {int(path.suffix[1:]): path for path in paths if path.suffix[1:].isdecimal()}
 
     def note(self, lesson: Lesson, **fields: Any) -> None:
         """Update an exercise's fields in ``learn.json``."""

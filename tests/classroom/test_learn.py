@@ -48,6 +48,19 @@ def test_start_check_solution_and_reset(workspace: Path, capsys: pytest.CaptureF
     assert main(["learn", "check", "2"]) == 1
 
 
+def test_every_answer_survives_any_number_of_resets(workspace, capsys):
+    main(["learn", "start", "2"])
+    (workspace / "ex02_vote.py.old.bak").touch()
+    for number in range(1, 14):
+        (workspace / "ex02_vote.py").write_text(str(number))
+        assert main(["learn", "reset", "2"]) == 0
+        if number == 3:
+            (workspace / "ex02_vote.py.old.1").unlink()
+    kept = {path.suffix[1:]: path.read_text() for path in workspace.glob("ex02_vote.py.old*")}
+    assert kept == {"old": "13", "bak": ""} | {str(number): str(number) for number in range(2, 13)}
+    assert capsys.readouterr().out.endswith("ex02_vote.py.old.12\n")
+
+
 def test_learn_why_explains_the_property_in_a_report(
     workspace: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

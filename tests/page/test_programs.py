@@ -123,6 +123,19 @@ def test_the_editor_plays_a_failing_schedule_accepts_a_repair_and_keeps_it(page)
     expect(page.locator("#repair-editor .cm-line").last).to_contain_text("event.value #")
 
 
+def test_reset_of_a_repair_asks_first(page):
+    open_screen(page, "etcd/2")
+    click(page, "Edit the program")
+    try_repair(page, "an evening of work")
+    page.evaluate(
+        "() => { const ask = confirm; window.confirm = () => { window.confirm = ask; return false; }; }"
+    )
+    click(page, "Reset")
+    expect(page.locator("#repair-editor")).to_contain_text("an evening of work")
+    click(page, "Reset")
+    expect(page.locator("#repair-editor")).to_contain_text("async def book")
+
+
 @pytest.mark.parametrize(
     ("body", "text", "is_marked"),
     [

@@ -22,7 +22,9 @@ CANVAS = re.compile(
 
 MOODLE = re.compile(r"(?P<name>.+?)_(?:(?P<id>\d+)_)?assignsubmission_[a-z]+_?(?P<file>.*)")
 
-OWN_FILES = re.compile(r"learn\.json|learn-report\.md|ex\d\d_\w+\.(html|py\.old)|Thumbs\.db|desktop\.ini")
+OWN_FILES = re.compile(
+    r"learn\.json|learn-report\.md|ex\d\d_\w+\.(html|py\.old(\.\d+)?)|Thumbs\.db|desktop\.ini"
+)
 """Files that ``raftkv learn`` and file managers leave behind."""
 
 MAX_LISTED = 5

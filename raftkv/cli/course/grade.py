@@ -1,8 +1,10 @@
 """``raftkv grade``: grade a class's submissions."""
 
 import argparse
+import os
 import sys
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from io import TextIOWrapper
 from pathlib import Path
 
@@ -41,6 +43,7 @@ def run(arguments: argparse.Namespace) -> int:
     if arguments.scale and arguments.out not in SYSTEMS:
         raise ConfigError("--scale needs --out canvas or --out moodle")
     students, unmatched, single = read_class(source, roster, single=arguments.single)
+    _check_roster_is_kept(arguments)
     exercises = _exercises(arguments.exercise, students)
     warnings = _warn([*unmatched, *(line for one in students for line in file_warnings(one, exercises))])
     if not exercises:
@@ -126,12 +129,31 @@ def _warn(warnings: Iterable[str]) -> list[str]:
     return lines
 
 
+def _result_file(directory: Path, format_name: str) -> Path:
+    return directory / FILES.get(format_name, f"{format_name}.csv")
+
+
+def _check_roster_is_kept(arguments: argparse.Namespace) -> None:
+    """Raise ConfigError if a result would overwrite the roster, which may hold other marks."""
+    if not (arguments.roster and arguments.into):
+        return
+    roster, directory = Path(arguments.roster), Path(arguments.into)
+    for name in (*FORMATS, arguments.out):
+        file = _result_file(directory, name)
+        with suppress(OSError):  # such as a file that does not exist yet
+            if roster.samefile(os.path.realpath(file)):
+                raise ConfigError(
+                    f"--into {directory}: the result {file.name} would overwrite the roster {roster}; "
+                    f"choose another directory"
+                )
+
+
 def _write_all(directory: Path, texts: Mapping[str, str]) -> None:
     """Write the result into a directory: in the chosen format, and in all that need no special roster."""
     try:
         directory.mkdir(parents=True, exist_ok=True)
         for name, text in texts.items():
-            (directory / FILES.get(name, f"{name}.csv")).write_text(text, encoding="utf-8")
+            _result_file(directory, name).write_text(text, encoding="utf-8")
     except OSError as error:
         raise ConfigError(f"cannot write to {directory}: {error.strerror}") from None
 

@@ -63,7 +63,7 @@ def _add_learn(subparsers: Any) -> None:
 
     why = subcommand(learn, "why", "explain why a rule or invariant must hold", _learn("why"))
     why.add_argument("rule", metavar="RULE", help="its name in a failure report, or a section such as 5.4.1")
-    text = "start an exercise again; your file is kept as NAME.py.old"
+    text = "start an exercise again; your file is kept as NAME.py.old, and older copies get a number"
     subcommand(learn, "reset", text, _learn("reset"), _NUMBER)
     text = "print the reference solution, once you have passed"
     solution = subcommand(learn, "solution", text, _learn("solution"), _NUMBER)

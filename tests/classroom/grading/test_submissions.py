@@ -4,6 +4,7 @@ import csv
 import os
 import subprocess
 import sys
+from contextlib import chdir
 from io import BytesIO, StringIO, TextIOWrapper
 from zipfile import ZIP_BZIP2, ZIP_DEFLATED, ZipFile
 
@@ -107,6 +108,7 @@ def test_a_directory_is_matched_by_login_number_address_or_name(directory, tmp_p
 )
 def test_a_renamed_or_nested_file_is_taken_and_reported(name, tmp_path):
     files = {f"anna/{name}": "A", "anna/ex02_vote.py.old": "old", "anna/ex02_vote.html": "", ".git/HEAD": ""}
+    files["anna/ex02_vote.py.old.12"] = "older"
     assert matched(tmp_path, files) == ({"anna": "A"}, f"anna: anna/{name} is taken as {VOTE}")
 
 
@@ -333,6 +335,26 @@ def test_other_rosters_give_a_file_for_the_moodle_gradebook(graded):
 )
 def test_an_import_that_would_fail_is_refused(roster, flags, cause, graded):
     assert cause in graded(ANNA, roster, *flags, code=2)[1]
+
+
+@pytest.mark.parametrize(
+    ("name", "flags", "code"),
+    [
+        ("grades.csv", "--into .", 2),
+        ("grades.csv", "--into link", 2),
+        ("grades.csv", "--into new/..", 2),
+        ("canvas.csv", "--into . --out canvas", 2),
+        ("canvas.csv", "--into .", 0),
+        ("grades.csv", "--into new", 0),
+    ],
+)
+def test_the_roster_is_never_overwritten(name, flags, code, graded, tmp_path):
+    (tmp_path / "link").symlink_to(tmp_path)
+    (tmp_path / name).write_bytes(CANVAS.encode())
+    with chdir(tmp_path):
+        _, errors = graded(ANNA, None, "--roster", name, *flags.split(), code=code)
+    assert ("would overwrite the roster" in errors) == bool(code)
+    assert (tmp_path / name).read_bytes() == CANVAS.encode()
 
 
 def test_an_undecided_student_is_left_out_of_the_gradebook_with_a_warning(graded, tmp_path):

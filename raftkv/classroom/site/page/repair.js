@@ -241,7 +241,9 @@ export class Repair {
       { title: "Ctrl-Enter" },
     );
     search.setAttribute("aria-disabled", this.#isBusy);
-    const reset = button("Reset", async () => (await editor).replace(this.#original));
+    const reset = button("Reset", async () => {
+      if (confirm("Replace your program with the starting one?")) (await editor).replace(this.#original);
+    });
     return [search, ...(this.#verdict?.run ? [watch] : []), make("span", "grow"), reset, leave];
   }
 }
