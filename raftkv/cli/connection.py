@@ -5,9 +5,11 @@ import os
 import re
 import sys
 import time
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
 
 from raftkv.cli.args import LEADER, OUTPUT_FORMATS, parse_seconds
 from raftkv.errors import ConfigError
@@ -349,6 +351,32 @@ def find_layout(arguments: argparse.Namespace) -> "Layout | None":
         if arguments.data:
             raise
         return None
+
+
+def refuse_other_endpoints(arguments: argparse.Namespace) -> None:
+    """Raise ConfigError if ``--endpoints`` names another cluster than the default local one.
+
+    This is for subcommands that choose their cluster by its directory, and so would ignore the flag.
+    """
+    given = given_endpoints(arguments) if arguments.endpoint and not arguments.data else []
+    layout = find_layout(arguments) if given else None
+    if layout is None or any(is_member_name(one) or _loopback_port(one) in layout.ports for one in given):
+        return
+    raise ConfigError(
+        f"--endpoints names no member of the local cluster in {layout.root}, on which this subcommand "
+        f"would act; choose a local cluster with --data DIR"
+    )
+
+
+def _loopback_port(url: str) -> int | None:
+    """Return the port of a URL whose host is a usual spelling of 127.0.0.1, or else None."""
+    from raftkv.lab.cluster.layout import DEFAULT_PORTS, HOST
+
+    with suppress(ValueError):
+        parts = urlsplit(url if "//" in url else f"//{url}")
+        if parts.netloc and parts.hostname in (HOST, "localhost", "::1", "0.0.0.0", None):  # noqa: S104
+            return DEFAULT_PORTS[0] if parts.port is None else parts.port
+    return None
 
 
 def _timeout_seconds(arguments: argparse.Namespace, name: str, *, allow_zero: bool = False) -> float:

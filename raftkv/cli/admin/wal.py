@@ -8,7 +8,7 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Any
 
-from raftkv.cli.connection import find_layout, is_member_name, resolve_member
+from raftkv.cli.connection import find_layout, is_member_name, refuse_other_endpoints, resolve_member
 from raftkv.cli.encoding import format_lease_id
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_json
@@ -65,6 +65,7 @@ def _named_directory(arguments: argparse.Namespace) -> Path:
         layout = find_layout(arguments) if is_member_name(arguments.directory) else None
         if layout is None:
             raise
+        refuse_other_endpoints(arguments)
         return find_wal_directory(layout.data(resolve_member(arguments, layout, arguments.directory)))
 
 

@@ -15,6 +15,7 @@ from raftkv.cli.admin.flags import unknown_variables
 from raftkv.cli.cluster.lifecycle import clients_of, cluster_directory
 from raftkv.cli.cluster.logs import lines_of
 from raftkv.cli.cluster.view import ClusterStatus
+from raftkv.cli.connection import refuse_other_endpoints
 from raftkv.cli.encoding import escape_controls, revision_of
 from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.output import format_size, print_json
@@ -51,6 +52,7 @@ class Finding(NamedTuple):
 
 def run(arguments: argparse.Namespace) -> int:
     """Run all checks. The exit code is 0 if none found a problem."""
+    refuse_other_endpoints(arguments)
     root = cluster_directory(arguments)
     found = list(examine(root, clients_of(arguments)))
     problems = [finding for finding in found if finding.advice]

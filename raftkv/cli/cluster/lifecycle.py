@@ -10,7 +10,7 @@ from pathlib import Path
 
 from raftkv.cli.cluster.settings import describe_settings, given_settings, warn_of_variables
 from raftkv.cli.cluster.view import ClusterStatus, process_json
-from raftkv.cli.connection import credentials, etcdctl_variables
+from raftkv.cli.connection import credentials, etcdctl_variables, refuse_other_endpoints
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import format_duration, print_json, print_stderr, print_table
 from raftkv.cli.progress import StatusLine
@@ -56,7 +56,8 @@ def _ports_option(arguments: argparse.Namespace) -> str:
 
 
 def open_cluster(arguments: argparse.Namespace) -> LocalCluster:
-    """Open the local cluster, with progress messages on stderr. Raises NoCluster."""
+    """Open the local cluster, with progress messages on stderr. Raises NoCluster and ConfigError."""
+    refuse_other_endpoints(arguments)
     return LocalCluster.open(cluster_directory(arguments), print_stderr, StatusLine(), clients_of(arguments))
 
 

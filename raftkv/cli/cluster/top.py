@@ -13,6 +13,7 @@ from rich.text import Text
 from raftkv.cli.cluster.lifecycle import clients_of, cluster_directory
 from raftkv.cli.cluster.logs import Line, by_time, lines_of
 from raftkv.cli.cluster.view import ClusterStatus, role_text
+from raftkv.cli.connection import refuse_other_endpoints
 from raftkv.cli.encoding import escape_controls
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import format_duration, format_size
@@ -39,6 +40,7 @@ class Sample(NamedTuple):
 
 def run(arguments: argparse.Namespace) -> int:
     """Refresh the view until q or Ctrl-C is pressed."""
+    refuse_other_endpoints(arguments)
     console = Console()
     if not console.is_terminal:
         raise ConfigError(f"top needs a terminal; without one, use: {command_hint('status --watch')}")
