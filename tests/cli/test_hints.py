@@ -1,17 +1,21 @@
 """Suggested commands act on the cluster that the user named."""
 
+import os
 import shlex
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 import pytest
 
-from raftkv.cli.main import options_for_hint
+from raftkv.cli.advice import options_for_hint
 from raftkv.cli.parser import ALIASES, build_parser, cluster_flags, walk
+from raftkv.errors import RaftKvError
 from raftkv.lab.cluster import advice, free_ports, layout
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.platform.console import hint_options
-from tests.cli.command import Here, follow, must
+from tests.cli.command import Here, environment, follow, must
 
 FULL = {"code": 8, "message": "etcdserver: mvcc: database space exceeded"}
 
@@ -91,6 +95,7 @@ def test_endpoints_in_the_environment_do_not_divert_a_hint(suggest, monkeypatch)
     assert suggest("doctor", "defrag; ps") == "defrag --data ROOT; ps"
     assert suggest("get k", "defrag") == "defrag"
     assert suggest("get k", "del k") == "del k --endpoints a:1"
+    assert suggest("get k", "compaction 5; defrag") == "compaction 5 --endpoints a:1; defrag --endpoints a:1"
 
 
 def test_down_names_a_temporary_cluster_because_it_deletes_it(here, suggest):
@@ -124,6 +129,27 @@ def test_path_of_the_program_is_quoted(here):
     assert here("status", RAFTKV_PROGRAM="./my cluster.sh").stderr.endswith(": './my cluster.sh' up\n")
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("flags", "code", "advised"),
+    [(["--endpoints", "127.0.0.1:1"], 6, "raftkv up"), ([], 1, "--endpoints URL or --data DIR")],
+)
+def test_advice_in_a_directory_that_the_user_may_not_enter(tmp_path, flags, code, advised):
+    limited = ["setpriv", "--bounding-set", "-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
+    layout.save(layout.plan(tmp_path, 1, free_ports(2)))
+    command = ["sh", "-c", 'chmod 0 . && exec "$@"', "-", *limited, sys.executable, "-P", "-m", "raftkv"]
+    done = subprocess.run(
+        [*command, "get", "k", *flags],
+        cwd=tmp_path,
+        env=environment(RAFTKV_DATA="."),
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    tmp_path.chmod(0o700)
+    assert (done.returncode, advised in done.stderr) == (code, True), done.stderr
+
+
 def test_check_suggests_deleting_keys_where_it_found_them(here, json_member):
     url = json_member({"header": {"revision": "2"}, "kvs": [{"key": "YQ=="}]}).url
     done = here("check", "perf", "--prefix", "a b", "--endpoints", url)
@@ -137,3 +163,14 @@ def test_advice_of_make_mirror_is_for_the_cluster_that_failed(command, json_memb
     for source, destination in ((good, full), (full, good)):
         done = command("make-mirror", destination, "--endpoints", source)
         assert f"compaction REVISION --endpoints {full}," in done.stderr
+
+
+def test_advice_of_make_mirror_is_for_a_source_that_fails_after_the_copy(here, json_member, monkeypatch):
+    def watch(*_):
+        raise RaftKvError("etcdserver: no leader")
+
+    monkeypatch.setattr("raftkv.cli.kv.mirror.watch", watch)
+    monkeypatch.setattr("raftkv.cli.kv.mirror._report", lambda _: None)  # its thread would outlive the test
+    source = json_member({"header": {"revision": "2"}, "kvs": [{"key": "YQ=="}]}).url
+    destination = json_member({"header": {"revision": "2"}}).url
+    assert here("make-mirror", destination, "--endpoints", source).stderr.endswith(f"--endpoints {source}\n")

@@ -1,7 +1,6 @@
 """Errors of the local cluster. Every message tells the user what to do next."""
 
 import os
-from pathlib import Path
 
 from raftkv.errors import RaftKvError
 from raftkv.platform.console import program, quote, with_hint_options
@@ -18,7 +17,8 @@ def command_hint(text: str) -> str:
 def command_hints(*texts: str) -> list[str]:
     """Return the hints for one line of advice. If one of them deletes data, all name their cluster."""
     name = os.environ.get("RAFTKV_PROGRAM") or program("raftkv")
-    if Path(name).is_file():  # any other value may be several words, such as `uv run raftkv`
+    # Any other value than a file's name may be several words, such as `uv run raftkv`.
+    if os.path.isfile(name):  # noqa: PTH113 - Path.is_file raises in a directory that the user may not enter
         name = quote(name)
     return [f"{name} {text}" for text in with_hint_options(texts)]
 

@@ -6,8 +6,8 @@ import shutil
 
 import pytest
 
+from raftkv.cli.advice import advice_for
 from raftkv.cli.exits import Exit
-from raftkv.cli.main import advice_for
 from raftkv.lab.cluster import LocalCluster, MemberDied, advice, free_ports
 from raftkv.lab.cluster.layout import load, plan
 from raftkv.lab.cluster.status import ListedMember

@@ -1,0 +1,198 @@
+"""Advice after a command has failed, and the options that suggested commands need."""
+
+import argparse
+import os
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from raftkv.cli.connection import (
+    endpoints,
+    find_layout,
+    given_endpoints,
+    is_member_name,
+    local_layout,
+)
+from raftkv.cli.exits import Exit, exit_for
+from raftkv.cli.parser import cluster_flags
+from raftkv.errors import RaftKvError
+from raftkv.platform.console import quote
+
+if TYPE_CHECKING:
+    from raftkv.lab.cluster.layout import Layout
+
+_ADVICE_BY_MESSAGE = (
+    (
+        "rpc not supported for learner",
+        "this member is a learner, which does not serve this request; send it to a voter",
+    ),
+    ("user name is empty", "authenticate with --user, or with --cert if members run --client-cert-auth"),
+    ("root user does not exist", "create that user first: {root}"),
+    ("no leader|leader changed", "check which members are running and connected: {status}"),
+    ("request timed out|deadline exceeded", "a majority of the members may be down or partitioned: {status}"),
+    ("future revision", "that revision does not exist yet; `get -w fields` shows the current revision"),
+    ("database space exceeded", "free space: {free_space}"),
+    ("corrupt cluster", "the members' data differs: compare it with {hashkv}, and remove the outlier"),
+    ("too many operations", "the txn has more operations than the members' --max-txn-ops allows"),
+    ("unhealthy cluster", "enough voters must have been connected for a few seconds: {status}"),
+)
+"""Patterns of server errors, each with its advice. Placeholders are keys of ``_SUGGESTED_COMMANDS``."""
+
+_SUGGESTED_COMMANDS = {
+    "status": ["endpoint status --cluster -w table"],
+    "free_space": ["compaction REVISION", "defrag --cluster", "alarm disarm"],
+    "hashkv": ["endpoint hashkv --cluster"],
+    "root": ["user add root"],
+}
+
+
+def local_advice(error: Exception, arguments: argparse.Namespace) -> str:
+    """Return advice that depends on the local clusters of this machine, or ""."""
+    match type(error).__name__:
+        case "NoCluster":
+            from raftkv.lab.cluster.advice import for_missing_cluster  # slow to import
+
+            return for_missing_cluster()
+        case "PermissionError" if not arguments.data:
+            from raftkv.lab.cluster.layout import MARKER
+
+            if MARKER in str(error):  # falling back to the usual port could reach another cluster
+                flags = "--endpoints URL or --data DIR" if hasattr(arguments, "is_client") else "--data DIR"
+                return f"raftkv looked for a local cluster there; name your cluster with {flags}"
+        case "Unreachable" | "NoAnswer" | "OutcomeUnknown" | "Refused" if hasattr(arguments, "endpoint"):
+            with suppress(RaftKvError, OSError, ValueError):  # the cluster's directory has changed meanwhile
+                return "" if exit_for(error) is Exit.FAILED else _cluster_state(error, arguments)
+    return ""
+
+
+def _cluster_state(error: Exception, arguments: argparse.Namespace) -> str:
+    """Return why the local cluster did not serve a request, or "" if it was not asked or shows no reason."""
+    layout = find_layout(arguments)
+    if layout is None:
+        return ""
+    from raftkv.cli.transport import parse_endpoint
+    from raftkv.lab.cluster.advice import for_stopped_cluster  # slow to import
+    from raftkv.lab.cluster.layout import HOST
+    from raftkv.lab.cluster.quorum import explain_failure
+
+    if stopped := for_stopped_cluster(layout):
+        return stopped if local_layout(arguments) else ""
+    addresses = [parse_endpoint(url, "http") for url in endpoints(arguments)]
+    ports = [address.port for address in addresses if address.host in (HOST, "localhost")]
+    asked = [member.name for member in layout.members if member.client_port in ports]
+    if not asked:
+        return ""
+    # Without given endpoints, the request has avoided the minority, so that is not the reason.
+    is_routed = not given_endpoints(arguments)
+    state = explain_failure(layout, () if is_routed else asked)
+    return f"{state}\n{advice_for(error)}" if state and exit_for(error) is Exit.UNKNOWN else state
+
+
+def advice_for(error: Exception) -> str:
+    """Return advice on what to do about an error, or "" if there is none to add."""
+    # Imported late: a command that succeeds may not need the lab.
+    from raftkv.lab.cluster.errors import command_hint
+
+    match type(error).__name__:
+        case "Unreachable" if "certificate" in str(error) or "TLS" in str(error):
+            return ""  # a server is listening, so starting a cluster would not help
+        case "Unreachable":
+            return f"start a cluster with {command_hint('up')}, or give --endpoints or $RAFTKV_ENDPOINTS"
+        case "MemberDied" | "NotABackup":
+            return ""  # the patterns below would match old errors in the quoted log or download
+        case "ExportNotBackup":
+            file = quote(getattr(error, "path", "FILE"))
+            return f"to write its keys to a running cluster: {command_hint(f'import {file}')}"
+        case "NoAnswer":
+            return _with_commands("the member may be busy or paused: {status}; or raise --command-timeout")
+        case "OutcomeUnknown":
+            return "read the affected keys to see whether the write took effect before you retry it"
+        case "LeaseNotFound":
+            return f"it expired, was revoked or never existed; {command_hint('lease list')} lists the leases"
+        case "KeyNotFound":
+            return "--ignore-value and --ignore-lease need an existing key"
+        case "Compacted":
+            oldest = getattr(error, "revision", 0)
+            return f"the oldest available revision is {oldest}" if oldest else "use a newer revision"
+    text = str(error) if isinstance(error, RaftKvError) else ""
+    found = (advice for pattern, advice in _ADVICE_BY_MESSAGE if re.search(pattern, text))
+    return _with_commands(next(found, ""))
+
+
+def _with_commands(advice: str) -> str:
+    """Replace each placeholder with its ``_SUGGESTED_COMMANDS``."""
+    from raftkv.lab.cluster.errors import command_hints
+
+    return re.sub(r"{(\w+)}", lambda key: ", then ".join(command_hints(*_SUGGESTED_COMMANDS[key[1]])), advice)
+
+
+# ---------------------------------------------------------------- options of suggested commands
+
+
+def options_for_hint(
+    arguments: argparse.Namespace, words: Sequence[str], line: Sequence[Sequence[str]]
+) -> dict[str, str]:
+    """Return the options with which the suggested ``words`` act on the same cluster as ``arguments``.
+
+    Environment variables are assumed to stay set, unless a command of the ``line`` deletes data.
+    """
+    flags = cluster_flags(words)
+    if not flags:
+        return {}
+    deletes = any(_deletes(arguments, command) for command in line)
+    # The local cluster's subcommands accept client options before their name, and do not use them.
+    is_client = hasattr(arguments, "is_client")
+    needs_endpoints = "--endpoints" in flags and "--endpoints" not in words
+    given = given_endpoints(arguments) if is_client and needs_endpoints else []
+    urls = [one for one in given if not is_member_name(one)]
+    options = {}
+    if urls and (arguments.endpoint or deletes):
+        options["--endpoints"] = ",".join(re.sub("[^/]*@", "", one) for one in given)  # without USER:PASSWORD
+    if not urls or urls != given:
+        would_stray = needs_endpoints and bool(os.environ.get("RAFTKV_ENDPOINTS"))
+        options |= _data_option(arguments, also_default=deletes or would_stray)
+    if options and "--user" in flags and (user := (arguments.user or "").partition(":")[0]):
+        options["--user"] = user
+    return options | _tls_options(arguments) if is_client and "--endpoints" in flags else options
+
+
+def _deletes(arguments: argparse.Namespace, words: Sequence[str]) -> bool:
+    """Return whether a subcommand deletes data."""
+    match words:
+        case ["down", *_] | ["kube", "down", *_]:
+            layout = _readable_layout(arguments)
+            return bool(layout and layout.temporary)
+    return words[0] in ("clean", "remove", "del", "compaction")
+
+
+def _data_option(arguments: argparse.Namespace, *, also_default: bool) -> dict[str, str]:
+    if not arguments.data and not (also_default and _readable_layout(arguments)):
+        return {}
+    from raftkv.lab.cluster.layout import default_root
+
+    default = default_root(os.environ, Path.cwd())
+    directory = arguments.data or str(default)
+    return {"--data": directory} if also_default or Path(directory).absolute() != default else {}
+
+
+def _readable_layout(arguments: argparse.Namespace) -> "Layout | None":
+    from raftkv.lab.cluster.layout import load
+
+    with suppress(RaftKvError, OSError):  # a hint must not hide the error that it is for
+        if layout := find_layout(arguments):
+            return load(layout.root.resolve())  # a temporary cluster is behind a link
+    return None
+
+
+def _tls_options(arguments: argparse.Namespace) -> dict[str, str]:
+    given = {
+        "--cacert": arguments.cacert,
+        "--cert": arguments.cert,
+        "--key": arguments.cert_key,
+        "--insecure-skip-tls-verify": arguments.insecure_skip_tls_verify,
+        "--insecure-transport=false": arguments.secure_transport,
+        "--insecure-transport": arguments.insecure_transport,
+    }
+    return {flag: "" if value is True else value for flag, value in given.items() if value}
