@@ -68,17 +68,6 @@ class HelpFormatter(argparse.HelpFormatter):
     def __init__(self, prog: str, width: int | None = None) -> None:
         super().__init__(prog, width=width or _terminal_width())
 
-    if sys.version_info[:2] == (3, 14):
-        # This argparse loads its colours for every parser, with slow imports. Do so on first use, like 3.15.
-
-        def _set_color(self, color: object) -> None:
-            self._wants_color = color
-
-        def __getattr__(self, name: str) -> Any:
-            if name in ("_theme", "_decolor"):
-                super()._set_color(self._wants_color)
-            return super().__getattribute__(name)
-
     def add_usage(
         self, usage: str | None, actions: Iterable[argparse.Action], groups: Any, prefix: str | None = None
     ) -> None:

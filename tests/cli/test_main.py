@@ -61,12 +61,16 @@ def test_client_subcommands_do_not_import_the_server() -> None:
 
 
 def test_get_imports_no_heavy_modules() -> None:
-    """Each of these modules would add a tenth or more to its run time."""
+    """Each of these modules would add a tenth or more to its run time.
+
+    In Python 3.14, argparse itself loads some of them for its colours. With a width, it needs no shutil.
+    """
     code = (
-        "import sys; from raftkv.cli import main; main.main(['get', 'k']); "
+        "import argparse, sys; argparse.HelpFormatter('', width=80); by_argparse = {*sys.modules}; "
+        "from raftkv.cli import main; main.main(['get', 'k']); "
         "heavy = {'dataclasses', 'inspect', 'subprocess', 'concurrent.futures', 'asyncio', 'shutil', "
         "'raftkv.schema', 'raftkv.lab.cluster.cluster', 'raftkv.cli.admin.flags', 'raftkv.cli.lab.parser'}; "
-        "print(sorted(heavy & {*sys.modules}))"
+        "print(sorted((heavy - by_argparse) & {*sys.modules}))"
     )
     variables = environment(RAFTKV_ENDPOINTS="http://127.0.0.1:1")
     done = subprocess.run(
