@@ -11,6 +11,7 @@ from playwright.sync_api import Browser, Page, sync_playwright
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.site.builder import site_server, write_site
 from raftkv.lab.cluster import LocalCluster, free_ports
+from raftkv.server.api.debug.live import FRAME_FAILED
 from tests.page.course import SITE_PATH
 from tests.page.tab import PROJECTOR, Tab, watch_errors
 from tests.programs import require
@@ -82,6 +83,8 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     found.up()
     yield found
     found.down()
+    for member in found.layout.members:  # a member only logs an exception from building a frame
+        assert FRAME_FAILED not in found.layout.log(member).read_text(encoding="utf-8")
 
 
 @pytest.fixture

@@ -118,7 +118,8 @@ class DebugEndpoints:
         limit = min(limit or DEFAULT_ENTRIES, MAX_ENTRIES)
         high = min(high or indexes["last_index"], indexes["last_index"])
         low = max(low or high - limit + 1, indexes["first_index"])
-        entries = self._node.status().log.slice(low, min(high, low + limit - 1), MAX_ENTRY_BYTES)
+        log = self._node.status().log
+        entries = log.slice(low, min(high, low + limit - 1), MAX_ENTRY_BYTES) if low <= high else []
         name_of = partial(member_name, self._node)
         shown = []
         for number, entry in enumerate(entries, 1):

@@ -56,7 +56,7 @@ from raftkv.server.node.display import (
 )
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.event_bus import EventBus
-from raftkv.trace import Event, FaultSet, LogTruncated, RoleChanged, describe
+from raftkv.trace import Event, FaultSet, LogTruncated, LooseEnd, RoleChanged, describe
 from raftkv.viewer import LivePageText, live_page
 
 MAX_EVENTS = 200
@@ -82,6 +82,8 @@ KEEPALIVE_SECONDS = 1.0
 
 PAUSE_SECONDS = 2.0
 """After this long without a frame the process was paused, and a frame precedes its next message."""
+
+FRAME_FAILED = "a frame of the live page failed, so the page may omit steps or show them out of order"
 
 
 class LiveFrames:
@@ -115,6 +117,7 @@ class LiveFrames:
         self._weights = MessageWeights()
         self._routine = self._elections = self._early_items = self._skipped = 0
         self._after_yield: asyncio.Handle | None = None
+        self._has_failed = False  # whether building a frame has raised an exception
         # What the viewers know from the frames so far.
         self._about: dict[str, Any] = {}
         self._state: dict[str, Any] = {}
@@ -153,7 +156,18 @@ class LiveFrames:
     def next(self) -> dict[str, Any] | None:
         """Return the changes since the last frame, or None if there are none and no keepalive is due."""
         self._routine = self._elections = self._early_items = 0
-        return self._end_frame()
+        try:
+            return self._end_frame()
+        except Exception as error:  # noqa: BLE001 - without frames, the page would draw the member as paused
+            self._note_failure(error)
+            self._state = self._state_now()
+            return {"t": round(self._now(), 6), "set": dict(self._state)}
+
+    def _note_failure(self, error: Exception) -> None:
+        """Log the first exception from building a frame. After it, no frame ends early."""
+        if not self._has_failed:
+            self._has_failed = True
+            self._events.emit(LooseEnd(f"{FRAME_FAILED}: {error!r}"))
 
     def _end_frame(self) -> dict[str, Any] | None:
         now = self._now()
@@ -179,11 +193,21 @@ class LiveFrames:
 
     def _end_if_changed(self) -> None:
         """End the frame if the state has changed. The core must not be in the middle of a call."""
-        if self.on_early_frame is None or self._early_items >= MAX_EARLY_ITEMS:
+        if self.on_early_frame is None or self._has_failed or self._early_items >= MAX_EARLY_ITEMS:
             return
+        before = dict(self._state), self._newest, self._heard.copy()
+        try:
+            if self._is_frame_due() and (frame := self._end_frame()) is not None:
+                self.on_early_frame(frame)
+                self._early_items += 1 + len(frame.get("entries", ())) + len(frame.get("events", ()))
+        except Exception as error:  # noqa: BLE001 - this runs inside a step, where it would stop the member
+            self._state, self._newest, self._heard = before  # the next broadcast reports these changes
+            self._note_failure(error)
+
+    def _is_frame_due(self) -> bool:
         status, shown = self._node.status(), self._state
         matches = [peer.match_index for peer in status.peers.values()]
-        is_due = (
+        return bool(
             status.commit_index != shown["commit"]
             or status.durable_index != shown["durable"]
             or status.applied_index != shown["applied"]
@@ -193,9 +217,6 @@ class LiveFrames:
             or self._heard  # such as a new role, a vote or a truncation
             or self._now() - self._sent_at > PAUSE_SECONDS
         )
-        if is_due and (frame := self._end_frame()) is not None:
-            self.on_early_frame(frame)
-            self._early_items += 1 + len(frame.get("entries", ())) + len(frame.get("events", ()))
 
     def _before_step(self, message: Message) -> None:
         """Report what a leader has appended and committed, before a higher term deposes it.
@@ -267,7 +288,10 @@ class LiveFrames:
 
     def _entries(self, low: int) -> list[list[Any]]:
         log = self._node.status().log
-        return [entry_row(one, self._name) for one in log.slice(max(low, log.first_index), log.last_index)]
+        low = max(low, log.first_index)
+        if low > log.last_index:  # a custom core's log may refuse an empty slice
+            return []
+        return [entry_row(one, self._name) for one in log.slice(low, log.last_index)]
 
     # ---------------------------------------------------------------- events
 
@@ -368,6 +392,7 @@ class LiveEndpoint:
         queue: asyncio.Queue[bytes] = asyncio.Queue(MAX_QUEUED_FRAMES)
         self._join(queue)
         try:
+            queue.put_nowait(_event(self._frames.whole()))
             await reply.prepare(request)
             while not queue.full():
                 frame = await queue.get()
@@ -387,7 +412,6 @@ class LiveEndpoint:
             self._frames.on_early_frame = self._unsent.append
             self._frames.start()
             self._schedule()
-        queue.put_nowait(_event(self._frames.whole()))
         self._viewers.append(queue)
 
     def _leave(self, queue: asyncio.Queue[bytes]) -> None:

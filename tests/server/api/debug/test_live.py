@@ -12,17 +12,32 @@ from typing import Any
 import aiohttp
 import pytest
 
+from raftkv.raft.log import RaftLog
 from raftkv.raft.messages import Heartbeat
 from raftkv.server.api.debug import live as live_page
 from raftkv.server.api.debug.live import LiveFrames, sources_of
 from raftkv.server.config import Config
 from raftkv.server.runtime.event_bus import EventBus
-from raftkv.trace import LeaderChanged, LogTruncated, VoteCast, discard
+from raftkv.trace import LeaderChanged, LogTruncated, LooseEnd, VoteCast, discard
 from tests.lab.faults.running import SECONDS, Member, configs, leader_of, running
 from tests.server.api.http.client import call
 from tests.waiting import until
 
 Frame = dict[str, Any]
+
+
+@pytest.fixture(autouse=True)
+def logged_failures(monkeypatch):
+    """The log lines about failed frames. A test that expects one must remove it."""
+    lines = []
+
+    def record(text):
+        lines.append(text)
+        return LooseEnd(text)
+
+    monkeypatch.setattr(live_page, "LooseEnd", record)
+    yield lines
+    assert lines == []
 
 
 def port_of(member: Member) -> int:
@@ -232,6 +247,68 @@ async def test_second_viewer_gets_nothing_older_than_its_first_frame(tmp_path: P
             await member.put()
             async with viewing(member):
                 assert await second.until(lambda frame: frame["t"]) > joined["t"]
+
+
+# ---------------------------------------------------------------- exceptions
+
+
+def fail(*_):
+    raise ValueError("planted")
+
+
+async def test_log_is_asked_for_no_empty_slice(tmp_path, monkeypatch):
+    lenient = RaftLog.slice
+
+    def strict(log, low, high, max_bytes=None):
+        assert low <= high
+        return lenient(log, low, high, max_bytes)
+
+    async with running(plain(tmp_path)) as [member], building(member) as (frames, _, _):
+        with monkeypatch.context() as patch:
+            patch.setattr(RaftLog, "slice", strict)
+            assert "entries" not in (frames.next() or {})
+            reply = await call(port_of(member), "/raftkv/v1/log?from=1000", method="GET")
+        assert json.loads(reply.body)["entries"] == []
+
+
+async def test_failing_frames_stop_neither_the_member_nor_the_stream(tmp_path, monkeypatch, logged_failures):
+    async with running(plain(tmp_path, 2)) as members, viewing(leader := leader_of(members)) as stream:
+        await stream.next()
+        monkeypatch.setattr(live_page, "entry_row", fail)
+        for _ in range(2):
+            assert (await leader.put())[0] == 200
+            await stream.until(
+                lambda frame: frame.get("set", {}).get("applied") == leader.server.node.applied_index
+            )
+    assert "planted" in logged_failures.pop()
+
+
+async def test_changes_of_a_failed_early_frame_are_in_the_next_one(tmp_path, monkeypatch, logged_failures):
+    async with running(plain(tmp_path)) as [member], building(member) as (frames, early, events):
+        with monkeypatch.context() as patch:
+            patch.setattr(frames, "_entries", fail)
+            events.emit(LeaderChanged(0, 99))
+            await member.put()
+        await member.put()
+        frame = frames.next()
+    assert early == []
+    assert frame["events"][0]["set"]["term"] == 99
+    assert sum(entry[3].startswith("put") for entry in frame["entries"]) == 2
+    assert logged_failures.pop() in frame["events"][1]["text"]
+
+
+async def test_failed_first_frame_leaves_no_observer(tmp_path, monkeypatch):
+    monkeypatch.setattr(LiveFrames, "whole", fail)
+    async with running(plain(tmp_path)) as [member]:
+        assert "500" in (await call(port_of(member), "/raftkv/v1/live", method="GET")).status
+        assert member.server.node._transport._observers == ()
+
+
+async def test_exception_of_a_watched_step_stops_the_member(tmp_path, monkeypatch):
+    async with running(plain(tmp_path)) as [member], building(member):
+        monkeypatch.setattr(member.server.node.steps, "ticked", fail)
+        await until(member.task.done)
+        assert "planted" in repr(member.task.exception())
 
 
 # ---------------------------------------------------------------- the page itself
