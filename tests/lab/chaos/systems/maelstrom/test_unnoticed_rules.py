@@ -206,3 +206,39 @@ def test_a_pass_with_unknown_messages_gets_no_accusation_and_no_note():
     script = played(two_votes)
     script.send("n1", "n2", "pre_vote", 10)
     assert script.facts() == {}
+
+
+def passed_on(script):
+    """n2 passes on n1's entry, and n1 commits it without any acknowledgement of its own request."""
+    fields = {
+        "leader_id": "n1",
+        "prev_log_index": 1,
+        "prev_log_term": 1,
+        "entries": [WRITE],
+        "leader_commit": 1,
+    }
+    script.send("n1", "n2", "append_entries", 1, **fields)
+    asked = script.send("n2", "n3", "append_entries", 1, **fields)
+    script.send("n3", "n2", "append_entries_res", 1, in_reply_to=asked, success=True)
+    script.append("n1", "n2", 1, previous=(2, 1), commit=2)
+
+
+def test_a_follower_may_pass_on_the_leaders_message():
+    assert played(passed_on).facts() == {}
+    failed = played(passed_on).facts(RunVerdict.FAILED)
+    assert list(failed) == ["notes"] and "n2 passes on" in failed["notes"][0]
+    assert played(two_votes, passed_on).facts()["unnoticed_rule"]["statement"] == Rule.ONE_VOTE.text
+
+
+@pytest.mark.parametrize(
+    ("term", "leader_id", "rule"),
+    [
+        *((1, one, Rule.ELECTION_SAFETY) for one in ("n2", "n3", "1", 1, None, ["n1"])),
+        (2, "n1", Rule.MAJORITY_VOTES),
+    ],
+)
+def test_a_message_that_does_not_name_its_terms_leader_is_the_senders_own(term, leader_id, rule):
+    script = played()
+    script.send("n1", "n3", "append_entries", 1, leader_id="n1")
+    script.send("n2", "n3", "append_entries", term, leader_id=leader_id)
+    assert script.facts()["unnoticed_rule"]["statement"] == rule.text

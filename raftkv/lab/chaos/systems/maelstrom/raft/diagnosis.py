@@ -186,6 +186,8 @@ class Diagnosis:
 
     def _follow(self, sent: Sent) -> None:
         """Show a message to the observer. Raises ``LostTrack``."""
+        if self._is_passed_on(sent):  # the leader may then count acknowledgements that the observer cannot
+            raise LostTrack(f"{sent.src} passes on the leader's {sent.spelling}")
         self._reader.pair(sent)
         sent = self._compact(sent)
         records = len(self._network.trace.annotations) + self._wire.entries_shown
@@ -203,6 +205,13 @@ class Diagnosis:
             self._note_if_late(sent)
         while self._violations:
             self._keep(self._violations.pop(0), sent)
+
+    def _is_passed_on(self, sent: Sent) -> bool:
+        """Return whether an AppendEntries names another node as the leader, which has led that term."""
+        leader = self._wire.leaders.get(sent.rpc.term) if isinstance(sent.rpc, Append) else None
+        if leader is None or leader.first.src == sent.src:
+            return False
+        return sent.body.get("leader_id") == leader.first.src
 
     def _keep(self, broken: Broken, culprit: Sent) -> None:
         """Keep a violation if it is the first of all, or its rule's first without an assumption."""
