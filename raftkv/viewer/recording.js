@@ -8,6 +8,7 @@ const LOST_SECONDS = 3;
 const SAME_MOMENT_SECONDS = 0.5;
 const SAME_CLOCK_SECONDS = 2;
 const KEPT_ENTRIES = 200; // per member, from before the retained interval
+const HIDDEN = -1; // the weight of a message whose fate is unknown
 const VISIBLE_CHANGES = ["term", "durable", "commit", "applied"]; // others are hidden like heartbeats
 
 const opened = performance.now();
@@ -30,6 +31,10 @@ class Unmatched {
     return one;
   }
 
+  all() {
+    return [...this.#lists.values()].flat();
+  }
+
   // Remove and return the expired items.
   expire(isExpired) {
     const found = [];
@@ -38,6 +43,10 @@ class Unmatched {
     }
     return found;
   }
+}
+
+function markLost(message, why) {
+  Object.assign(message, { lost: rounded(message.sent + 0.05), why });
 }
 
 class Recording {
@@ -67,6 +76,8 @@ class Recording {
   #reachableSince = []; // when each member became reachable
   #unreachableSince = []; // when each member became unreachable
   #lastFrame = []; // the time of each member's last frame
+  #about = []; // what each member has reported besides its Raft state
+  #receiptsSince = []; // for each member, the time before which a sent message will get no receipt any more
   #sent = new Unmatched();
   #arrived = new Unmatched();
   #skipped = []; // when each member last skipped messages
@@ -131,7 +142,8 @@ class Recording {
     this.#lastFrame[lane] = t;
     const state = this.crashed.has(name) ? "down" : "up";
     for (const event of frame.events ?? []) if (state === "up" || event.fault) this.#event(lane, name, event);
-    for (const message of frame.messages ?? []) if (state === "up") this.#message(lane, name, message);
+    const unconnected = this.#updateConnections(lane, frame.about);
+    if (state === "up") for (const one of frame.messages ?? []) this.#message(lane, name, one, unconnected);
     const { sees, revision } = frame.about ?? {};
     const entries = frame.entries ?? [];
     const add = entries.map((entry) => this.#place(entry));
@@ -147,6 +159,7 @@ class Recording {
     const isNew = known.state !== values.state;
     const set = this.#different(lane, values);
     if (isNew) this.#reachableSince[lane] = t;
+    if (frame.about?.begun || frame.skipped) this.#stopAwaitingReceipts(lane);
     if (!set && !add.length) return;
     let text, weight;
     if (isNew) {
@@ -157,6 +170,25 @@ class Recording {
       weight = add.length || VISIBLE_CHANGES.some((name) => set[name]) ? 1 : 0;
     }
     this.#add({ t, lane, text, weight, ...(set && { set }), ...(add.length && { add }) });
+  }
+
+  // Store a frame's `about`, and return the members to which the sender had no connection throughout that frame. It
+  // has dropped its messages to them: they are dead, or the link is cut.
+  #updateConnections(lane, about) {
+    const before = this.#about[lane] ?? { members: [] };
+    const after = (this.#about[lane] = { ...before, ...about });
+    const lacks = ({ members, sees }, name) =>
+      members.some((one) => one.name === name) && !sees.includes(name);
+    return this.trace.lanes.filter((name) => lacks(before, name) && lacks(after, name));
+  }
+
+  // Hide the messages from before a member became reachable, since its receipts for them are missing. They must not
+  // be matched with the receipts of later, identical messages.
+  #stopAwaitingReceipts(lane) {
+    const since = (this.#receiptsSince[lane] = this.#reachableSince[lane]);
+    for (const message of this.#sent.expire((one) => one.to === lane && one.sent < since)) {
+      message.weight = HIDDEN;
+    }
   }
 
   // A restarted member talks to its peers before this page has reconnected. It must not be drawn as down then.
@@ -213,18 +245,26 @@ class Recording {
   }
 
   // Add a send or a receipt. Both ends report a message, and their reports are matched by content.
-  #message(lane, name, [at, isSent, other, kind, text, weight]) {
+  #message(lane, name, [at, isSent, other, kind, text, weight], unconnected) {
     const peer = this.trace.lanes.indexOf(other);
     const t = this.#timeOf(name, at);
-    if (peer < 0) return;
+    if (peer < 0) {
+      if (!isSent) this.#skipped[lane] = t; // a member that is catching up may not know its leader's name yet
+      return;
+    }
     this.#postponePause(lane, t);
     const key = [isSent ? lane : peer, isSent ? peer : lane, kind, text].join(" ");
     if (isSent) {
       const message = { from: lane, to: peer, kind, text, sent: t, weight };
+      this.trace.messages.push(message);
+      if (unconnected.includes(other)) return markLost(message, `${name} had no connection to ${other}`);
+      if (t < this.#receiptsSince[peer]) {
+        message.weight = HIDDEN;
+        return;
+      }
       let step = this.#arrived.take(key);
       // A receipt from before the sender's first frame belongs to an earlier, identical message.
       while (step?.t < this.#reachableSince[lane]) step = this.#arrived.take(key);
-      this.trace.messages.push(message);
       if (step) this.#join(message, step);
       else this.#sent.put(key, message);
     } else {
@@ -235,6 +275,11 @@ class Recording {
         weight: Math.min(weight, 1),
       });
       const message = this.#sent.take(key);
+      if (message?.weight === HIDDEN) {
+        // It has waited for a paused member, and may have been pruned meanwhile.
+        message.weight = weight;
+        if (!this.trace.messages.includes(message)) this.trace.messages.push(message);
+      }
       if (message) this.#join(message, step);
       else this.#arrived.put(key, step);
     }
@@ -295,8 +340,7 @@ class Recording {
     const set = this.#different(lane, { state });
     if (!set) return;
     if (state === "down") this.#clocks.delete(name);
-    // An "unseen" member runs out of this page's reach, so the messages to it are not lost.
-    this.#unreachableSince[lane] = state === "unseen" ? Infinity : now();
+    this.#unreachableSince[lane] = now();
     this.#add({ t: this.#lastFrame[lane] ?? now(), lane, text, weight: 2, set });
     for (const [key, fault] of this.#faults) {
       // a fault ends with its process
@@ -344,25 +388,31 @@ class Recording {
   tick() {
     const { trace } = this;
     const t = (trace.end = now());
-    const timeout = (lane) => (this.#known[lane].state === "up" ? LOST_SECONDS : SAME_MOMENT_SECONDS);
-    for (const message of this.#sent.expire((one) => one.sent < t - timeout(one.to))) {
-      const isComplete = [message.from, message.to].every(
-        (lane) => !(this.#skipped[lane] > message.sent - 1),
-      );
-      const isKnown =
-        isComplete &&
-        [this.#reachableSince, this.#unreachableSince].some((since) => since[message.to] <= message.sent);
-      if (isKnown) {
-        Object.assign(message, {
-          lost: rounded(message.sent + 0.05),
-          why: `${trace.lanes[message.to]} did not report receiving it`,
-        });
-      } else {
-        message.weight = -1;
-      } // hidden: its receipt was skipped, or the target was not yet connected
+    for (const message of this.#sent.expire((one) => this.#isOverdue(one, t))) {
+      const isLost = [message.from, message.to].every((lane) => this.#hasFollowed(lane, message.sent));
+      if (isLost) markLost(message, `${trace.lanes[message.to]} did not report receiving it`);
+      else message.weight = HIDDEN;
+    }
+    for (const message of this.#sent.all()) {
+      if (this.#known[message.to].state === "paused") message.weight = HIDDEN;
     }
     this.#arrived.expire((step) => step.t < t - LOST_SECONDS);
     for (const one of [...trace.cuts, ...trace.spans]) if (one.open) one.end = t;
+  }
+
+  // Return whether it is too late for a message's receipt. A paused member receives its messages when it resumes.
+  // The page notices a pause late, so for a member that seems up, only the time of its own frames counts.
+  #isOverdue({ to, sent }, t) {
+    const { state } = this.#known[to];
+    if (state === "up") return this.#lastFrame[to] > Math.max(sent, this.#reachableSince[to]) + LOST_SECONDS;
+    return t > sent + (state === "paused" ? KEPT_SECONDS : SAME_MOMENT_SECONDS);
+  }
+
+  // Return whether this page has got all of a member's messages since the time `t`.
+  #hasFollowed(lane, t) {
+    return (
+      this.#known[lane].state === "up" && this.#reachableSince[lane] <= t && !(this.#skipped[lane] > t - 1)
+    );
   }
 
   // Drop old steps unless they are being recorded, and return whether any were dropped. `statesAfter` comes from
