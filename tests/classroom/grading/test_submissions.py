@@ -108,8 +108,13 @@ def test_a_directory_is_matched_by_login_number_address_or_name(directory, tmp_p
 )
 def test_a_renamed_or_nested_file_is_taken_and_reported(name, tmp_path):
     files = {f"anna/{name}": "A", "anna/ex02_vote.py.old": "old", "anna/ex02_vote.html": "", ".git/HEAD": ""}
-    files["anna/ex02_vote.py.old.12"] = "older"
     assert matched(tmp_path, files) == ({"anna": "A"}, f"anna: anna/{name} is taken as {VOTE}")
+
+
+def test_the_copies_of_a_reset_are_neither_graded_nor_reported(tmp_path):
+    files = {f"anna/{VOTE}.old": "old", f"anna/{VOTE}.old.12": "older"}
+    (anna,) = read_class(*write(tmp_path, files, None)).students
+    assert (anna.answers, anna.others) == ({}, [])
 
 
 DOWNLOADS = {
