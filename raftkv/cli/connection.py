@@ -362,9 +362,10 @@ def refuse_other_endpoints(arguments: argparse.Namespace) -> None:
     layout = find_layout(arguments) if given else None
     if layout is None or any(is_member_name(one) or _loopback_port(one) in layout.ports for one in given):
         return
+    shown = ",".join(given).rpartition("@")[2]  # without USER:PASSWORD
     raise ConfigError(
-        f"--endpoints names no member of the local cluster in {layout.root}, on which this subcommand "
-        f"would act; choose a local cluster with --data DIR"
+        f"--endpoints {shown} names no member of the local cluster in {layout.root}, on which this "
+        f"subcommand would act; choose a local cluster with --data DIR"
     )
 
 

@@ -147,17 +147,18 @@ def paths_of(directory: Path, name: str) -> tuple[Path, Path]:
     return directory / f"{name}.pem", directory / f"{name}-key.pem"
 
 
-def save(directory: Path, name: str, made: Signed) -> str:
+def save(directory: Path, name: str, made: Signed, *, keeps_key: bool = False) -> str:
     """Write a certificate and its key, which only the owner can read. Return the certificate's path.
 
     Each file is replaced atomically, the key first. A member that reads a mismatched pair in between reloads
-    it when the certificate changes.
+    it when the certificate changes. With ``keeps_key``, an existing file of the key is left as it is.
     """
     certificate, key = paths_of(directory, name)
     encoded = made.key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
-    files.write_atomically(key, encoded, 0o600)
+    if not (keeps_key and key.exists()):
+        files.write_atomically(key, encoded, 0o600)
     files.write_atomically(certificate, made.certificate.public_bytes(serialization.Encoding.PEM), 0o644)
     return str(certificate)
 

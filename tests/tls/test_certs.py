@@ -143,10 +143,19 @@ def test_nothing_is_written_until_the_named_keys_are_back(certs, tmp_path, words
     assert all(content(tmp_path)[name] == first[name] for name in ("ca.pem", "peer-ca.pem"))
 
 
+def test_refusal_says_why_each_certificate_is_due(certs, tmp_path):
+    remove(tmp_path, *CA_KEYS, "server-key.pem")
+    message = certs("--host", "n4.lab", code=2)
+    assert "server.pem (its server-key.pem is missing), peer.pem (it lacks the host n4.lab)" in message
+
+
 def test_ca_with_only_its_key_is_completed(certs, tmp_path):
     remove(tmp_path, "ca.pem")
+    key = tmp_path / "ca-key.pem"
+    key.symlink_to(key.rename(tmp_path / "stored"))
     before = content(tmp_path)
     assert certs() == ""
+    assert key.is_symlink()
     assert before.items() < content(tmp_path).items()
     handshake(*both(tmp_path), "localhost")
 
@@ -173,7 +182,7 @@ def test_renewal_names_the_clients_that_it_leaves_out(certs, tmp_path):
     (tmp_path / "revoked.pem").write_text("no certificate")
     (tmp_path / "old-ca.pem").write_text(content(tmp_path)["ca.pem"])
     (warning,) = certs("--renew").splitlines()
-    assert "alice.pem was not renewed" in warning
+    assert "alice.pem was not renewed" in warning and "with a new key" in warning
     assert certs("--renew", "--client", "alice", "--client", "root") == ""
 
 
@@ -196,7 +205,7 @@ def test_start_without_the_keys_uses_the_certificates_until_they_expire(tmp_path
     monkeypatch.setattr("raftkv.lab.cluster.certs.utc_now", lambda: utc_now() + timedelta(days=364))
     layout.make_certificates(cluster)
     monkeypatch.setattr("raftkv.lab.cluster.certs.utc_now", lambda: utc_now() + timedelta(days=366))
-    with pytest.raises(ConfigError, match=r"server\.pem, peer\.pem without"):
+    with pytest.raises(ConfigError, match=r"server\.pem \(valid only until.*peer\.pem"):
         layout.make_certificates(cluster)
     assert content(cluster.certs) == before
 

@@ -52,14 +52,18 @@ def _warnings(directory: Path, clients: list[str], *, renews: bool) -> Iterator[
     Reissuing them unasked could undo a revocation.
     """
     from raftkv.lab.cluster import certs
+    from raftkv.tls.generate import certificates_in, paths_of
 
     for name in (*certs.MEMBER_FILES, *filter(_CLIENT.fullmatch, certs.clients_in(directory))):
+        path, key = paths_of(directory, name)
         is_client = name not in certs.MEMBER_FILES
         if not certs.is_trusted(directory, name):
             problem = f"is not signed by the current {certs.signer_of(name)}.pem"
         elif renews and is_client and name not in clients:
-            problem = "was not renewed"
+            end = certificates_in(path)[0].not_valid_after_utc.date()
+            problem = f"was not renewed, and is valid until {end}"
         else:
             continue
         flags = f"--renew --client {name}" if is_client else "--renew"
-        yield f"{directory / name}.pem {problem}; to reissue it, run this command with {flags}"
+        new_key = "" if key.exists() else " with a new key"
+        yield f"{path} {problem}; unless it is revoked, you can reissue it{new_key}: add {flags}"

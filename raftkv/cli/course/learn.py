@@ -252,9 +252,9 @@ def _hint(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int
 
 
 def _reset(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
-    print(f"{desk.file(lesson)} was reset to the stub; your answer is in {desk.reset(lesson)}")
+    print(f"{desk.file(lesson)} was reset to the stub; its previous content is in {desk.reset(lesson)}")
     if older := desk.older_backups(lesson):
-        print(f"earlier answers, oldest first: {', '.join(str(older[number]) for number in sorted(older))}")
+        print(f"earlier copies, oldest first: {', '.join(str(older[number]) for number in sorted(older))}")
     return Exit.OK
 
 

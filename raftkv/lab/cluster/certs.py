@@ -61,31 +61,41 @@ def make(
         for file, authority in authorities.items()
         if authority and not (directory / f"{file}.pem").exists()
     }
-    now, blocked = utc_now(), []
+    now, blocked, keys_away = utc_now(), [], set()
     for request in _requests(hosts, clients):
         old = generate.load(directory, request.file)
-        old_hosts = [] if old is None else old.hosts
-        time_left = timedelta(0) if old is None else old.certificate.not_valid_after_utc - now
-        lacks_a_host = any(host not in old_hosts for host in request.hosts)
-        if not (renews or lacks_a_host or time_left <= timedelta(days=leeway)):
+        reason = _why_due(directory, request, old, leeway)
+        if not (reason or renews):
             continue
+        is_valid = old is not None and old.certificate.not_valid_after_utc > now
         if signer := authorities[request.signer]:
+            old_hosts, key = ([], None) if old is None else (old.hosts, old.key)
             names = list(dict.fromkeys((*old_hosts, *request.hosts)))
-            key = None if old is None else old.key
             issued[request.file] = generate.signed(
                 request.name, names, request.uses, signer, end=now + timedelta(days=days), key=key
             )
-        elif required is None or (request.file in required and time_left <= timedelta(0)):
-            blocked.append(request)
+        elif required is None or (request.file in required and not is_valid):
+            blocked.append(f"{request.file}.pem ({reason or 'renewal'})")
+            keys_away.add(str(directory / f"{request.signer}-key.pem"))
     if blocked:
-        unsigned = ", ".join(f"{request.file}.pem" for request in blocked)
-        keys = sorted({str(directory / f"{request.signer}-key.pem") for request in blocked})
         raise ConfigError(
-            f"cannot issue {unsigned} without the CA's key, so no certificate was written; "
-            f"bring back {' and '.join(keys)}, and run the command again"
+            f"a CA's key is needed to sign {', '.join(blocked)}\n"
+            f"no certificate was written; bring back {' and '.join(sorted(keys_away))}, "
+            f"and run the command again"
         )
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    return [generate.save(directory, file, signed) for file, signed in issued.items()]
+    return [generate.save(directory, file, one, keeps_key=file in CA_NAMES) for file, one in issued.items()]
+
+
+def _why_due(directory: Path, request: CertificateRequest, old: generate.Signed | None, leeway: int) -> str:
+    """Return why a certificate must be issued, or "" if the ``old`` one will do."""
+    if old is None:
+        certificate, key = generate.paths_of(directory, request.file)
+        return f"its {key.name} is missing" if certificate.exists() else "new"
+    if old.certificate.not_valid_after_utc < utc_now() + timedelta(days=leeway):
+        return f"valid only until {old.certificate.not_valid_after_utc.date()}"
+    lacking = [host for host in request.hosts if host not in old.hosts]
+    return f"it lacks the host {lacking[0]}" if lacking else ""
 
 
 def _authority(directory: Path, file: str) -> generate.Signed | None:
