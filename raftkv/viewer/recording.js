@@ -37,9 +37,11 @@ class Unmatched {
 
   // Remove and return the expired items.
   expire(isExpired) {
-    const found = [];
-    for (const key of [...this.#lists.keys()]) {
-      while (this.#lists.has(key) && isExpired(this.#lists.get(key)[0])) found.push(this.take(key));
+    const found = this.all().filter(isExpired);
+    for (const [key, list] of this.#lists) {
+      const kept = list.filter((one) => !isExpired(one));
+      if (kept.length) this.#lists.set(key, kept);
+      else this.#lists.delete(key);
     }
     return found;
   }
@@ -78,6 +80,7 @@ class Recording {
   #lastFrame = []; // the time of each member's last frame
   #about = []; // what each member has reported besides its Raft state
   #receiptsSince = []; // for each member, the time before which a sent message will get no receipt any more
+  #backlogUntil = []; // when each member had worked off the messages of its last pause; Infinity during the pause
   #sent = new Unmatched();
   #arrived = new Unmatched();
   #skipped = []; // when each member last skipped messages
@@ -159,6 +162,7 @@ class Recording {
     const isNew = known.state !== values.state;
     const set = this.#different(lane, values);
     if (isNew) this.#reachableSince[lane] = t;
+    if (isNew && this.#backlogUntil[lane] === Infinity) this.#backlogUntil[lane] = t + SAME_MOMENT_SECONDS;
     if (frame.about?.begun || frame.skipped) this.#stopAwaitingReceipts(lane);
     if (!set && !add.length) return;
     let text, weight;
@@ -186,9 +190,11 @@ class Recording {
   // be matched with the receipts of later, identical messages.
   #stopAwaitingReceipts(lane) {
     const since = (this.#receiptsSince[lane] = this.#reachableSince[lane]);
-    for (const message of this.#sent.expire((one) => one.to === lane && one.sent < since)) {
-      message.weight = HIDDEN;
-    }
+    this.#hideUnmatched((one) => one.to === lane && one.sent < since);
+  }
+
+  #hideUnmatched(isUnknown) {
+    for (const message of this.#sent.expire(isUnknown)) message.weight = HIDDEN;
   }
 
   // A restarted member talks to its peers before this page has reconnected. It must not be drawn as down then.
@@ -254,11 +260,14 @@ class Recording {
     }
     this.#postponePause(lane, t);
     const key = [isSent ? lane : peer, isSent ? peer : lane, kind, text].join(" ");
+    // Heartbeats can be identical, so one missing report in a pause's backlog would shift all later arrows.
+    const isBacklogHeartbeat = weight === 0 && [lane, peer].some((end) => t < this.#backlogUntil[end]);
     if (isSent) {
       const message = { from: lane, to: peer, kind, text, sent: t, weight };
       this.trace.messages.push(message);
       if (unconnected.includes(other)) return markLost(message, `${name} had no connection to ${other}`);
-      if (t < this.#receiptsSince[peer]) {
+      const hasReceiptExpired = t < this.trace.end - LOST_SECONDS; // the sender was paused before it reported
+      if (isBacklogHeartbeat || hasReceiptExpired || t < this.#receiptsSince[peer]) {
         message.weight = HIDDEN;
         return;
       }
@@ -274,6 +283,7 @@ class Recording {
         text: `receives ${kind} from ${other}`,
         weight: Math.min(weight, 1),
       });
+      if (isBacklogHeartbeat) return;
       const message = this.#sent.take(key);
       if (message?.weight === HIDDEN) {
         // It has waited for a paused member, and may have been pruned meanwhile.
@@ -340,6 +350,10 @@ class Recording {
     const set = this.#different(lane, { state });
     if (!set) return;
     if (state === "down") this.#clocks.delete(name);
+    if (state === "paused") {
+      this.#backlogUntil[lane] = Infinity;
+      this.#hideUnmatched((one) => one.to === lane && one.weight === 0);
+    }
     this.#unreachableSince[lane] = now();
     this.#add({ t: this.#lastFrame[lane] ?? now(), lane, text, weight: 2, set });
     for (const [key, fault] of this.#faults) {
@@ -389,7 +403,7 @@ class Recording {
     const { trace } = this;
     const t = (trace.end = now());
     for (const message of this.#sent.expire((one) => this.#isOverdue(one, t))) {
-      const isLost = [message.from, message.to].every((lane) => this.#hasFollowed(lane, message.sent));
+      const isLost = this.#wouldHaveReceipt(message);
       if (isLost) markLost(message, `${trace.lanes[message.to]} did not report receiving it`);
       else message.weight = HIDDEN;
     }
@@ -408,11 +422,10 @@ class Recording {
     return t > sent + (state === "paused" ? KEPT_SECONDS : SAME_MOMENT_SECONDS);
   }
 
-  // Return whether this page has got all of a member's messages since the time `t`.
-  #hasFollowed(lane, t) {
-    return (
-      this.#known[lane].state === "up" && this.#reachableSince[lane] <= t && !(this.#skipped[lane] > t - 1)
-    );
+  // Return whether this page would have got a message's receipt, had the message arrived.
+  #wouldHaveReceipt({ from, to, sent }) {
+    const hasSkipped = [from, to].some((lane) => this.#skipped[lane] > sent - 1);
+    return !hasSkipped && this.#known[to].state === "up" && this.#reachableSince[to] <= sent;
   }
 
   // Drop old steps unless they are being recorded, and return whether any were dropped. `statesAfter` comes from

@@ -39,11 +39,11 @@ class Script:
     def link(self, is_open):
         self.frame("n1", about={"sees": ["n2"] if is_open else []})
 
-    def send(self, at=None):
-        self.frame("n1", messages=[[at or self.t, True, "n2", "AppendEntries", "the same", 1]])
+    def send(self, at=None, weight=1):
+        self.frame("n1", messages=[[at or self.t, True, "n2", "AppendEntries", "the same", weight]])
 
-    def receive(self, sender="n1"):
-        self.frame("n2", messages=[[self.t, False, sender, "AppendEntries", "the same", 1]])
+    def receive(self, sender="n1", weight=1):
+        self.frame("n2", messages=[[self.t, False, sender, "AppendEntries", "the same", weight]])
 
     def fates(self, running=("n1", "n2")):
         """Let four seconds pass, and return how each message is drawn."""
@@ -134,3 +134,22 @@ def test_message_that_its_sender_reports_only_after_a_pause_is_not_lost(script):
     script.mark("n1", "paused")
     script.send(at=sent)
     assert script.fates() == ["hidden"]
+
+
+def test_lost_message_keeps_its_cross_when_its_sender_dies(script):
+    script.send()
+    script.mark("n1", "down")
+    assert script.fates(running=["n2"]) == ["lost"]
+
+
+def test_heartbeats_of_a_pause_are_not_taken_for_later_ones(script):
+    script.send()
+    script.send(weight=0)
+    script.mark("n2", "paused")
+    script.send(weight=0)
+    script.receive()
+    script.receive(weight=0)
+    script.t += 1
+    script.send(weight=0)
+    script.receive(weight=0)
+    assert script.fates() == ["arrived", "hidden", "hidden", "arrived"]
