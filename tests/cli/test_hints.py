@@ -131,23 +131,23 @@ def test_path_of_the_program_is_quoted(here):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("flags", "code", "advised"),
-    [(["--endpoints", "127.0.0.1:1"], 6, "raftkv up"), ([], 1, "--endpoints URL or --data DIR")],
+    ("line", "code", "said"),
+    [
+        ("get k --endpoints 127.0.0.1:1", 6, "raftkv up"),
+        ("get k", 1, "--endpoints URL or --data DIR"),
+        ("wal verify n1 --data ROOT", 2, ".raftkv/n1/data"),
+    ],
 )
-def test_advice_in_a_directory_that_the_user_may_not_enter(tmp_path, flags, code, advised):
+def test_errors_in_a_directory_that_the_user_may_not_enter(here, line, code, said):
+    locked = here.directory / "my second"
     limited = ["setpriv", "--bounding-set", "-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
-    layout.save(layout.plan(tmp_path, 1, free_ports(2)))
     command = ["sh", "-c", 'chmod 0 . && exec "$@"', "-", *limited, sys.executable, "-P", "-m", "raftkv"]
+    command += [here.root if word == "ROOT" else word for word in line.split()]
     done = subprocess.run(
-        [*command, "get", "k", *flags],
-        cwd=tmp_path,
-        env=environment(RAFTKV_DATA="."),
-        capture_output=True,
-        text=True,
-        check=False,
+        command, cwd=locked, env=environment(RAFTKV_DATA="."), capture_output=True, text=True, check=False
     )
-    tmp_path.chmod(0o700)
-    assert (done.returncode, advised in done.stderr) == (code, True), done.stderr
+    locked.chmod(0o700)
+    assert (done.returncode, said in done.stderr) == (code, True), done.stderr
 
 
 def test_check_suggests_deleting_keys_where_it_found_them(here, json_member):

@@ -2,8 +2,9 @@
 
 import argparse
 import asyncio
+import os
 from collections.abc import Iterator
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from enum import IntEnum
 from pathlib import Path
 from typing import Any
@@ -59,14 +60,14 @@ def run(action: str, arguments: argparse.Namespace) -> int:
 
 def _named_directory(arguments: argparse.Namespace) -> Path:
     """Return the WAL directory at the given path, or else that of the local member with that name."""
-    try:
-        return find_wal_directory(Path(arguments.directory))
-    except ConfigError:
-        layout = find_layout(arguments) if is_member_name(arguments.directory) else None
-        if layout is None:
-            raise
+    path = Path(arguments.directory)
+    if os.path.lexists(path):  # False, and not an error, in a directory that the user may not enter
+        with suppress(ConfigError):
+            return find_wal_directory(path)
+    if is_member_name(arguments.directory) and (layout := find_layout(arguments)):
         refuse_other_endpoints(arguments)
-        return find_wal_directory(layout.data(resolve_member(arguments, layout, arguments.directory)))
+        path = layout.data(resolve_member(arguments, layout, arguments.directory))
+    return find_wal_directory(path)
 
 
 def find_wal_directory(directory: Path) -> Path:
