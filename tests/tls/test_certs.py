@@ -160,6 +160,18 @@ def test_ca_with_only_its_key_is_completed(certs, tmp_path):
     handshake(*both(tmp_path), "localhost")
 
 
+@pytest.mark.parametrize("away", [[], ["ca-key.pem"]], ids=["with its key", "without its key"])
+def test_ca_that_is_a_dangling_link_is_not_replaced(certs, tmp_path, away):
+    remove(tmp_path, "ca.pem", *away)
+    before = content(tmp_path)
+    link = tmp_path / "ca.pem"
+    link.symlink_to(tmp_path / "unmounted" / "ca.pem")
+    certs("--client", "bob", code=2)
+    assert link.is_symlink()
+    link.unlink()
+    assert content(tmp_path) == before
+
+
 def test_wrong_or_unreadable_ca_key_is_kept(certs, tmp_path):
     (tmp_path / "peer-ca-key.pem").replace(tmp_path / "ca-key.pem")
     assert "is not the key of" in certs("--client", "bob", code=2)
@@ -184,6 +196,13 @@ def test_renewal_names_the_clients_that_it_leaves_out(certs, tmp_path):
     (warning,) = certs("--renew").splitlines()
     assert "alice.pem was not renewed" in warning and "with a new key" in warning
     assert certs("--renew", "--client", "alice", "--client", "root") == ""
+
+
+@pytest.mark.parametrize("name", ["alice", "server"])
+def test_advised_flags_reissue_the_certificate(certs, tmp_path, name):
+    remove(tmp_path, "ca.pem", "ca-key.pem")
+    (flags,) = re.findall(rf"{name}\.pem .*: add (.+)", certs())
+    assert f"{name}.pem" not in certs(*flags.split())
 
 
 @pytest.mark.parametrize(("ca", "unsigned"), [("ca", ["server", "alice", "root"]), ("peer-ca", ["peer"])])

@@ -67,6 +67,13 @@ def test_own_addresses_are_accepted(here, url):
     assert "n2" in must(here, "--endpoints", url.format(layout.load(here.root).members[1].client_port), "ps")
 
 
+def test_address_without_a_port_means_the_default_client_port(here, monkeypatch):
+    must(here, "ps")  # a module that is first imported after the patch would keep its value
+    # The user's cluster may be on the real default ports. Only the first of these is this cluster's.
+    monkeypatch.setattr(layout, "DEFAULT_PORTS", (layout.load(here.root).members[0].client_port, 1))
+    assert "n2" in must(here, "--endpoints", "localhost", "ps")
+
+
 def test_data_flag_chooses_the_cluster_also_in_the_shell(here):
     assert is_refused(here("shell", "--endpoints", OTHER, stdin="ps\n"))
     assert "n2" in must(here, "shell", "--endpoints", OTHER, stdin="ps --data .raftkv\n")
