@@ -2,6 +2,6 @@
 
 from raftkv import _moved
 
-__version__ = "0.9.2"
+__version__ = "0.9.3"
 
 _moved.install()

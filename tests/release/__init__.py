@@ -25,6 +25,7 @@ RELEASES = {
     "0.8.0": "99380232",
     "0.9.0": "0daf91fe",
     "0.9.1": "3884d98f",
+    "0.9.2": "0d8ac7cb",
 }
 """The commit of each released version."""
 

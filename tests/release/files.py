@@ -688,6 +688,21 @@ def read_course(directory):
     return {"states": states, "progress": json.loads((directory / "learn.json").read_text(encoding="utf-8"))}
 
 
+def write_reset_answers(directory):
+    """A student's directory with the copies that three resets have made."""
+    run(directory, "learn", "start", 2)
+    for attempt in range(3):
+        (directory / "ex02_vote.py").write_text(f"# attempt {attempt}\n", encoding="utf-8")
+        run(directory, "learn", "reset", 2)
+
+
+def read_reset_answers(directory):
+    """Reset once more, and return all copies."""
+    (directory / "ex02_vote.py").write_text("# the last attempt\n", encoding="utf-8")
+    run(directory, "learn", "reset", 2)
+    return {file.name: file.read_text(encoding="utf-8") for file in directory.glob("ex02_vote.py.old*")}
+
+
 def write_kit(directory):
     """A student's copy of a kit for GitHub, with one of two exercises solved. The wheel is left out."""
     from raftkv.classroom.exercise import lessons
@@ -739,5 +754,6 @@ KINDS = {
     "schedules": (write_schedules, read_schedules),
     "core-records": (write_core_records, read_core_records),
     "course": (write_course, read_course),
+    "reset-answers": (write_reset_answers, read_reset_answers),
     "kit": (write_kit, read_kit),
 }

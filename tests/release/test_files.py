@@ -31,6 +31,7 @@ UNCHANGED = {
     "0.8.0": tuple(files.KINDS.keys() - {"chaos-run", "chaos-story", "restored-cluster", "moved-wal"}),
     "0.9.0": tuple(files.KINDS.keys() - {"chaos-story", "interrupted-run", *DOWNLOADS}),
     "0.9.1": tuple(files.KINDS.keys() - {"interrupted-run", "warned-run"}),
+    "0.9.2": tuple(files.KINDS.keys() - {"reset-answers"}),
 }
 """Kinds of files that have the format of the release before. Only ``--long`` reads both."""
 
@@ -40,6 +41,7 @@ BY_DEFAULT = files.KINDS.keys() - {
     "imported-separate-wal",
     "excluded-directories",
     "kit",
+    "reset-answers",
     "chaos-story",
     "interrupted-run",
     "warned-run",
