@@ -1,9 +1,11 @@
 """The properties that answers are checked against, and their sections in the paper and the thesis."""
 
 import re
+import textwrap
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from raftkv.classroom.allowed_modules import ALLOWED_MODULES
 from raftkv.lab.invariants.rules import PAPER_SECTIONS, RULES, THESIS_SECTIONS, Rule
 
 
@@ -58,6 +60,9 @@ VALID_VALUES = Claim(
 NO_VERDICT = Claim("no_verdict", CONTRACT, "raftkv finishes its check without an exception of its own.")
 RETURNS = Claim("returns", CONTRACT, "Every call returns without blocking.")
 PURE = Claim("pure", CONTRACT, "A core does not read the clock, use its own randomness or do I/O.")
+ALLOWED_IMPORTS = PURE._replace(
+    text="An answer imports only its exercise's package and the modules that `raftkv learn why pure` lists."
+)
 REPEATABLE = Claim("repeatable", CONTRACT, "The same sequence of calls always has the same effects.")
 NO_BREAKPOINT = Claim("no_breakpoint", CONTRACT, "A check runs unattended, so it cannot stop in a debugger.")
 PROGRESS = Claim("progress", "§3.9", "Once all faults end, the cluster elects a leader and commits entries.")
@@ -81,6 +86,12 @@ CLAIMS = {
 }
 """The properties that all exercises share, by name."""
 
+SANDBOX_RULES = (
+    "Grading runs the whole file in a sandbox. It refuses files, threads, and the functions of os, time and\n"
+    "random, also at module level. An answer may import its exercise's package, and these modules:\n"
+    + textwrap.fill(", ".join(ALLOWED_MODULES), width=100)
+)
+
 REASONS = {
     NO_EXCEPTION.name: """\
 An exception stops the server. The report shows a state that a real cluster can reach, and the same input
@@ -91,6 +102,9 @@ This may be a bug in raftkv. It can also follow from a changed signature, a None
 or an index beyond the log. If your code has none of these, please report it.""",
     RIGHT_TYPE.name: "A path without `return` gives None, and `a and b` gives one of its operands.",
     RETURNS.name: "A server does one thing at a time. While a call runs, it answers nobody.",
-    PURE.name: "The host supplies time, randomness and storage, so that a run can be repeated exactly.",
+    PURE.name: f"""\
+The host supplies time, randomness and storage, so that a run can be repeated exactly.
+
+{SANDBOX_RULES}""",
 }
 """Why the shared properties of the contract must hold. An exercise's ``text.md`` explains those of Raft."""

@@ -11,10 +11,11 @@ import traceback
 from functools import partial
 from pathlib import Path
 
-from raftkv.classroom.answer import ENDLESS, line_of, load
+from raftkv.classroom.answer import ENDLESS, line_of
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import NO_EXCEPTION, RETURNS
 from raftkv.classroom.exercise import Effort, Lesson
+from raftkv.classroom.sandbox_warnings import SandboxWarnings
 from raftkv.classroom.script import no_breakpoint
 from raftkv.platform import isolation
 
@@ -24,26 +25,34 @@ def verdict(file: Path, lesson: Lesson, effort: Effort) -> Card | None:
 
     The result is deterministic, so callers recompute it instead of storing it.
     """
+    card, _ = verdict_and_warnings(file, lesson, effort)
+    return card
+
+
+def verdict_and_warnings(file: Path, lesson: Lesson, effort: Effort) -> tuple[Card | None, list[str]]:
+    """Return the ``verdict``, and for a right answer the warnings about what grading may refuse."""
     path = file.resolve()
     try:
         return isolation.run(partial(_check, path, lesson, effort))
     except isolation.Died as death:
-        return _crash_report(death, path)
+        return _crash_report(death, path), []
 
 
-def _check(path: Path, lesson: Lesson, effort: Effort) -> Card | None:
+def _check(path: Path, lesson: Lesson, effort: Effort) -> tuple[Card | None, list[str]]:
     """Load and check an answer. This runs in the child process."""
     importlib.import_module("pdb")  # import it first, so that its set_trace is disabled too
-    with no_breakpoint():
-        answer = load(path)
+    with no_breakpoint(), SandboxWarnings(path, lesson) as warnings:
+        answer = warnings.load()
         if isinstance(answer, Card):
-            return answer
+            return answer, []
         card = lesson.exercise.check(answer, effort)
-        if card is None or not card.steps:
-            return card
+        if card is None:
+            return None, warnings.texts()
+        if not card.steps:
+            return card, []
         from raftkv.classroom.drawing import with_logs  # a slow import that only a failure needs
 
-        return with_logs(lesson, answer, card)
+        return with_logs(lesson, answer, card), []
 
 
 def _crash_report(death: isolation.Died, path: Path) -> Card:

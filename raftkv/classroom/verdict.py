@@ -4,12 +4,12 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from raftkv.classroom.answer import load
 from raftkv.classroom.card import Card, Progress, summary, text
-from raftkv.classroom.claims import Claim, cite
+from raftkv.classroom.claims import SANDBOX_RULES, Claim, cite
 from raftkv.classroom.drawing import drawings, is_about_a_cluster, with_logs
 from raftkv.classroom.exercise import Effort, lessons
 from raftkv.classroom.page import page as page_of
+from raftkv.classroom.sandbox_warnings import SandboxWarnings
 from raftkv.classroom.script import no_breakpoint
 from raftkv.classroom.script_check import all_passed
 
@@ -23,7 +23,8 @@ def check_source(
 
     The keys are ``right``, ``report`` (the text of ``learn check``), ``property``, ``rule``, ``section``,
     ``expected``, ``got``, ``state``, ``method``, ``line``, ``progress``, its ``summary``, ``hints``
-    and ``diagram`` (whether there is a run to draw). For a right answer those about the failure are empty.
+    and ``diagram`` (whether there is a run to draw). For a right answer those about the failure are empty,
+    and ``warnings`` names the lines that grading may refuse under its ``sandbox_rules``.
     With ``page`` there is also the HTML of ``learn show``. ``twist`` names a variant of the exercise.
     """
     lesson = lessons()[number].twisted(twist)
@@ -33,8 +34,9 @@ def check_source(
     with TemporaryDirectory() as directory, no_breakpoint():
         path = Path(directory, f"{lesson.name}.py").resolve()
         path.write_text(source, encoding="utf-8", errors="replace")
-        answer = load(path)
-        card = answer if isinstance(answer, Card) else lesson.exercise.check(answer, effort)
+        with SandboxWarnings(path, lesson) as observed:
+            answer = observed.load()
+            card = answer if isinstance(answer, Card) else lesson.exercise.check(answer, effort)
         if card is not None and card.steps and not isinstance(answer, Card):
             card = with_logs(lesson, answer, card)
         if card is not None and page:
@@ -63,6 +65,8 @@ def check_source(
         "summary": summary(progress) if progress else "",
         "hints": list(lesson.hints_on(failure.method)),
         "diagram": is_about_a_cluster(failure),
+        "warnings": observed.texts() if card is None else [],
+        "sandbox_rules": SANDBOX_RULES,
     }
     if page:
         verdict["page"] = html

@@ -11,8 +11,9 @@ import pytest
 from raftkv.classroom.answer import Answer, load
 from raftkv.classroom.card import Card, text
 from raftkv.classroom.claims import NO_EXCEPTION, PURE, RETURNS, RIGHT_TYPE
-from raftkv.classroom.exercise import lessons
+from raftkv.classroom.exercise import Effort, lessons
 from raftkv.classroom.exercises.ex07_crash.small_log import record
+from raftkv.classroom.sandbox_warnings import SandboxWarnings
 from raftkv.classroom.spec import methods
 from tests.classroom import guide
 from tests.classroom.answers import HERE, check
@@ -25,16 +26,23 @@ def answers(kind: str) -> list[object]:
     return [pytest.param(int(file.parent.name), file, id=f"{file.parent.name}-{file.stem}") for file in files]
 
 
+def assert_right_without_a_warning(number: int, file: Path, long: bool) -> None:
+    lesson = lessons()[number]
+    with SandboxWarnings(file, lesson) as warnings:
+        answer = warnings.load()
+        card = answer if isinstance(answer, Card) else lesson.exercise.check(answer, Effort(long=long))
+    assert card is None, text(card)
+    assert warnings.texts() == []
+
+
 @pytest.mark.parametrize("number", sorted(lessons()))
 def test_the_solution_passes(number: int, long: bool) -> None:
-    card = check(number, lessons()[number].solution, long=long)
-    assert card is None, text(card)
+    assert_right_without_a_warning(number, lessons()[number].solution, long)
 
 
 @pytest.mark.parametrize(("number", "file"), answers("right"))
 def test_other_right_answers_pass(number: int, file: Path, long: bool) -> None:
-    card = check(number, file, long=long)
-    assert card is None, text(card)
+    assert_right_without_a_warning(number, file, long)
 
 
 @pytest.mark.parametrize(("number", "file"), answers("wrong"))

@@ -16,8 +16,8 @@ from zipfile import ZipFile
 
 import pytest
 
+from raftkv.classroom.allowed_modules import ALLOWED_MODULES
 from raftkv.classroom.exercise import lessons
-from raftkv.classroom.grading.worker import ALLOWED_MODULES
 from raftkv.classroom.lecture import LECTURES
 from raftkv.classroom.site import builder, bytecode, packages, runtime
 from raftkv.classroom.site.calls import Player, call, pack, unpack

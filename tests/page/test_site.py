@@ -5,6 +5,7 @@ Python takes seconds to start, so the tests share one page.
 
 import base64
 import json
+import re
 import subprocess
 import sys
 import zlib
@@ -91,6 +92,15 @@ def test_wrong_answer_gets_its_report_its_line_a_hint_and_a_diagram(page):
     for picture in ("#stage", "#reference"):
         assert_servers_apart(diagram.locator(f"{picture} .members"))
     click(page, "Close")
+
+
+def test_right_answer_gets_a_warning_for_each_line_that_grading_may_refuse(page):
+    harmless = "import binascii, logging, os\nfor n in range(99): logging.Logger('').info(n)\n"
+    assert verdict(page, 6, f"{harmless}import csv\nos.getenv('A')\n{lessons()[6].answer}").startswith("✓")
+    warnings = page.locator("#result .warning")
+    expect(warnings).to_have_text([re.compile(r"\.py:3: .* csv"), re.compile(r"\.py:4: .* getenv")])
+    assert verdict(page, 6, harmless + lessons()[6].answer).startswith("✓")
+    expect(warnings).to_have_count(0)
 
 
 def test_endless_answer_gets_a_verdict_and_an_answers_text_stays_text(page):

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from html import escape
 
-from raftkv.classroom.claims import CLAIMS, CONTRACT, cite
+from raftkv.classroom.claims import ALLOWED_IMPORTS, CLAIMS, CONTRACT, cite
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.judge import Grade
 from raftkv.classroom.grading.roster import Student, is_undecided
@@ -158,11 +158,12 @@ def _common_failures(grades: Sequence[Grade], *, quotes_code: bool = True) -> st
     With ``quotes_code`` false, the page shows no text that a submission could have chosen. Failures of the
     code itself, such as exceptions, are then counted together.
     """
-    failures = defaultdict[tuple[int, str], list[Grade]](list)  # by exercise and property
+    failures = defaultdict[tuple[int, str, bool], list[Grade]](list)
     for grade in grades:
         if grade.rule:
             shown = grade if quotes_code else _without_submitted_text(grade)
-            failures[shown.exercise, shown.rule].append(shown)
+            is_import = shown.sentence == ALLOWED_IMPORTS.text  # it shares its rule with forbidden calls
+            failures[shown.exercise, shown.rule, is_import].append(shown)
     most_frequent_first = sorted(failures, key=lambda key: (-len(failures[key]), key))
     return "\n".join(_failure(failures[key]) for key in most_frequent_first) or "<p>None.</p>"
 

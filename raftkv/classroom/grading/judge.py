@@ -17,7 +17,7 @@ from types import FrameType
 from typing import NamedTuple, TypeVar
 
 from raftkv.classroom.answer import Endless
-from raftkv.classroom.claims import CONTRACT
+from raftkv.classroom.claims import CONTRACT, PURE
 from raftkv.classroom.exercise import Lesson, Submission, lessons
 from raftkv.classroom.explain import plainer
 from raftkv.classroom.grading.package import write_copy
@@ -75,6 +75,8 @@ class Grade(NamedTuple):
     example: tuple[str, ...] = ()
     stage: str = ""
     """The first stage that failed, in an exercise that has stages."""
+    stopped: str = ""
+    """Why the sandbox stopped the answer, if that was for a forbidden action."""
 
     @property
     def is_right(self) -> bool:
@@ -139,6 +141,16 @@ def grade(
     return grades
 
 
+def stop_warnings(grades: Sequence[Grade]) -> list[str]:
+    """Return a warning for each answer that the sandbox stopped, because its logic may be right."""
+    return [
+        f"{one.student.id}: {lessons()[one.exercise].name}.py gets {one.points} of {one.max_points} points "
+        f"because the sandbox stopped it; {one.stopped} Read the answer, which may be right otherwise."
+        for one in grades
+        if one.stopped
+    ]
+
+
 def _points_before(grade: Grade) -> int:
     """Return the points of the stages before the one that failed."""
     if not grade.stage:
@@ -190,6 +202,7 @@ def _grade(student: Student, exercise: int, copies: Path, salt: str) -> tuple[Gr
         sentence=claim.text,
         example=(*case, *comparison),
         stage=found.stage,
+        stopped=failure.detail if claim.name == PURE.name else "",
     )
     return failed, fingerprints
 

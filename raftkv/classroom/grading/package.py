@@ -13,6 +13,7 @@ from importlib import import_module
 from inspect import getfile
 from pathlib import Path
 
+from raftkv.classroom.allowed_modules import ALLOWED_MODULES
 from raftkv.classroom.exercise import Lesson
 from raftkv.errors import ConfigError
 from raftkv.platform import python
@@ -102,7 +103,7 @@ def _needed(lesson: Lesson) -> list[Path]:
     else:
         folder, entry_module = "", package
     listed = subprocess.run(  # noqa: S603 (our own modules)
-        python.command("-c", LIST_MODULES, package, folder, worker, entry_module),
+        python.command("-c", LIST_MODULES, package, folder, worker, entry_module, *ALLOWED_MODULES),
         env=python.environment(os.environ),
         capture_output=True,
         text=True,

@@ -16,7 +16,7 @@ from functools import partial
 from random import Random
 from typing import Any, NamedTuple, Protocol
 
-from raftkv.classroom.claims import CONTRACT, PURE, Claim
+from raftkv.classroom.claims import ALLOWED_IMPORTS, CONTRACT, PURE, Claim
 from raftkv.classroom.core_stage import as_claims
 from raftkv.classroom.grading.codec import unpack
 from raftkv.classroom.script import Broken
@@ -118,7 +118,8 @@ def value_of(response: tuple[Any, ...]) -> Any:
         case "raised", [str(name), str(text)]:
             raise _raised(name, text)
         case "forbidden", [str(what)]:
-            raise Broken(PURE, f"it attempted a forbidden action: {what:.100}")
+            claim = ALLOWED_IMPORTS if what.startswith("import ") else PURE
+            raise Broken(claim, f"it attempted a forbidden action: {what:.100}")
     raise Broken(VALID_RESPONSE, MALFORMED)
 
 

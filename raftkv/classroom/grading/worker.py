@@ -29,6 +29,7 @@ from random import Random
 from typing import Any, NoReturn
 
 from raftkv._moved import MOVED
+from raftkv.classroom.allowed_modules import ALLOWED_MODULES
 from raftkv.classroom.answer import Answer, described, place_of, run_source
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import LOADS
@@ -51,15 +52,6 @@ from raftkv.classroom.script import Broken, Failure, Found, failure_from
 from raftkv.classroom.script_check import ScriptCheck
 from raftkv.classroom.spec_check import observe
 from raftkv.raft import Part
-
-ALLOWED_MODULES = (
-    *("array", "bisect", "collections.abc", "contextlib", "copy", "dataclasses", "enum", "fractions"),
-    *("functools", "heapq", "itertools", "json", "math", "operator", "pprint", "re"),
-    *("statistics", "string", "struct", "textwrap", "types", "typing"),
-    *("__future__", "abc", "decimal", "logging", "numbers", "pdb", "queue", "warnings"),
-    "unicodedata",  # the compiler imports it for names that are not ASCII
-)
-"""Modules that a submission may import. They are loaded before the lock-down, which blocks imports."""
 
 BATCH_BYTES = 1 << 15
 """Responses are buffered up to this size, because waking the reader costs more than reading."""

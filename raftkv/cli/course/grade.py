@@ -11,7 +11,7 @@ from pathlib import Path
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.formats import FILES, FORMATS, by_student, html
 from raftkv.classroom.grading.gradebooks import SYSTEMS, Gradebook, Target
-from raftkv.classroom.grading.judge import Grade, can_be_graded, grade, points_of
+from raftkv.classroom.grading.judge import Grade, can_be_graded, grade, points_of, stop_warnings
 from raftkv.classroom.grading.review import printable
 from raftkv.classroom.grading.roster import (
     Student,
@@ -58,6 +58,7 @@ def run(arguments: argparse.Namespace) -> int:
             names = ", ".join(undecided)
             warnings += _warn([f"left out of the import until their files are sorted out: {names}"])
     grades = _grade_with_progress(students, exercises, arguments)
+    warnings += _warn(stop_warnings(grades))
     texts = {name: write(grades, single=single) for name, write in FORMATS.items()}
     texts["html"] = html(grades, single=single, warnings=warnings)
     if gradebook is not None:

@@ -13,7 +13,7 @@ from raftkv.classroom.card import Card, parts_of, summary, text
 from raftkv.classroom.claims import CLAIMS, NO_BREAKPOINT, REASONS, WRITTEN, Claim, cite, claims_in
 from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.exercise import Effort, Lesson, lessons
-from raftkv.classroom.isolate import verdict
+from raftkv.classroom.isolate import verdict, verdict_and_warnings
 from raftkv.classroom.report import report
 from raftkv.classroom.script_check import all_passed, checks_of
 from raftkv.classroom.workspace import Workspace
@@ -99,11 +99,16 @@ def _check(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> in
     if arguments.watch:
         return _watch(file, arguments)
     effort = Effort(arguments.seed, arguments.long)
-    card = _long_verdict(file, lesson, effort) if effort.long else verdict(file, lesson, effort)
+    check = _long_verdict if effort.long else verdict_and_warnings
+    card, warnings = check(file, lesson, effort)
     desk.note(lesson, checks=desk.noted(lesson, "checks") + 1)
     if card is None:
         desk.note(lesson, passed=True)
         print_verdict("\n  ".join(_success_lines(lesson, file, effort)))
+        for warning in warnings:
+            print_stderr(f"warning: {warning}")
+        if warnings:
+            print_stderr(f"  see what grading allows: {command_hint('learn why pure')}")
         return Exit.OK
     why, hint = command_hint(f"learn why {card.claim.name}"), command_hint(f"learn hint {lesson.number}")
     has_place_to_stop = bool(card.state) or len(card.steps) > 1
@@ -131,12 +136,12 @@ class _ProgressLines:
             print_stderr(text)
 
 
-def _long_verdict(file: Path, lesson: Lesson, effort: Effort) -> Card | None:
+def _long_verdict(file: Path, lesson: Lesson, effort: Effort) -> tuple[Card | None, list[str]]:
     """Check an answer, and show the progress on stderr."""
     show = StatusLine() if sys.stderr.isatty() else _ProgressLines()
     show("checking the fixed cases, and then many random runs")
     try:
-        return verdict(file, lesson, effort._replace(show_progress=show))
+        return verdict_and_warnings(file, lesson, effort._replace(show_progress=show))
     finally:
         show("")
 

@@ -58,7 +58,7 @@ export function writeView({ chapters, exercises }) {
     at("result").scrollTop = 0;
   }
 
-  function showRight() {
+  function showRight({ warnings, sandbox_rules: rules }) {
     const next = exercises[exercises.indexOf(exercise) + 1];
     const actions = make("p", "actions");
     if (next) {
@@ -68,7 +68,9 @@ export function writeView({ chapters, exercises }) {
         }),
       );
     }
-    showResult("right", make("h2", "", `\u2713 Right: ${exercise.title}`), actions);
+    const notes = warnings.map((text) => make("p", "warning", make("strong", "", "Warning: "), text));
+    if (notes.length) notes.push(folded("What grading allows", make("p", "", rules)));
+    showResult("right", make("h2", "", `\u2713 Right: ${exercise.title}`), ...notes, actions);
   }
 
   // `request` has what was checked.
@@ -153,7 +155,7 @@ export function writeView({ chapters, exercises }) {
       if (isCurrent) save(checked, { passed: verdict.right });
       writeChoices();
       if (checked !== exercise) return;
-      if (verdict.right) showRight();
+      if (verdict.right) showRight(verdict);
       else if (checked.trace) showWrongAnswer(verdict);
       else showWrong(verdict, { number: checked.number, source, twist });
       if (isCurrent) editor?.mark(verdict.line);
