@@ -266,7 +266,7 @@ class Recording {
       const message = { from: lane, to: peer, kind, text, sent: t, weight };
       this.trace.messages.push(message);
       if (unconnected.includes(other)) return markLost(message, `${name} had no connection to ${other}`);
-      const hasReceiptExpired = t < this.trace.end - LOST_SECONDS; // the sender was paused before it reported
+      const hasReceiptExpired = this.#hasExpired(peer, t); // the sender was paused before it reported
       if (isBacklogHeartbeat || hasReceiptExpired || t < this.#receiptsSince[peer]) {
         message.weight = HIDDEN;
         return;
@@ -410,8 +410,14 @@ class Recording {
     for (const message of this.#sent.all()) {
       if (this.#known[message.to].state === "paused") message.weight = HIDDEN;
     }
-    this.#arrived.expire((step) => step.t < t - LOST_SECONDS);
+    this.#arrived.expire((step) => this.#hasExpired(step.lane, step.t));
     for (const one of [...trace.cuts, ...trace.spans]) if (one.open) one.end = t;
+  }
+
+  // Return whether a member's receipt at time `t` is too old to be matched. This goes by the member's own frames,
+  // because the browser's clock can gain on theirs.
+  #hasExpired(lane, t) {
+    return t < this.#lastFrame[lane] - LOST_SECONDS;
   }
 
   // Return whether it is too late for a message's receipt. A paused member receives its messages when it resumes.

@@ -153,3 +153,13 @@ def test_heartbeats_of_a_pause_are_not_taken_for_later_ones(script):
     script.send(weight=0)
     script.receive(weight=0)
     assert script.fates() == ["arrived", "hidden", "hidden", "arrived"]
+
+
+def test_messages_arrive_after_the_browsers_clock_has_gained_on_the_members(script):
+    script.page.evaluate("() => { performance.now = () => (window.time + 4) * 1000; }")
+    script.frame("n2")
+    script.send()
+    script.receive()
+    script.receive()  # this time, the receiver's frame comes first
+    script.send()
+    assert script.fates() == ["arrived", "arrived"]
