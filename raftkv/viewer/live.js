@@ -10,6 +10,9 @@
   const SAME_FAILURE_SECONDS = 1;
   const REPLICATION_SECONDS = 0.6; // after a response, until every member has reported the commit
   const UNREACHABLE = "is unreachable from this page";
+  const REPLACED =
+    "A new cluster runs at this address, and this page still shows the old one. " +
+    'To keep its timeline, press "save page". Then reload to see the new cluster.';
   const LOOPBACK = /^https?:\/\/(127\.|localhost\b|\[::1\])/;
   const HINTS = {
     chaos: "Click a link to cut or heal it, or a member to crash it.",
@@ -25,6 +28,8 @@
   let store;
   let drawing = 0;
   let isPaused = false;
+  let isFrozen = false;
+  let clusterId; // from the first frame, which comes from `home`
   let rate = null;
   let hasFaults = null;
 
@@ -77,12 +82,21 @@
 
   // Stream frames from a member, whose name may still be unknown. After an error, reconnect at its next URL.
   function listen(one) {
+    if (isFrozen) return;
     const source = new requestWindow.EventSource(`${one.urls[0]}/raftkv/v1/live`);
     one.connectingSince = now();
     source.onmessage = (event) => {
-      if (isRemoved(one) && one !== home) return source.close();
+      if (isFrozen || (isRemoved(one) && one !== home)) return source.close();
+      const frame = JSON.parse(event.data);
+      const id = frame.about?.cluster ?? clusterId; // only the first frame of a stream has it
+      clusterId ??= id;
+      if (id !== clusterId) {
+        source.onerror(); // the member of this page's cluster is not there
+        if (one === home) onNewCluster();
+        return;
+      }
       one.source = source;
-      onFrame(one, JSON.parse(event.data));
+      onFrame(one, frame);
     };
     source.onerror = () => {
       const wasOpen = one.source !== null;
@@ -96,6 +110,22 @@
       if (at("asked").value === one.name && wasOpen) at("asked").value = members.reachable()[0] ?? one.name;
       setTimeout(() => listen(one), RETRY_MILLISECONDS);
     };
+  }
+
+  // Reload, unless that would lose a recording or the step that the user is looking at.
+  function onNewCluster() {
+    if (recording.since === null && !isPaused) {
+      location.reload();
+    } else {
+      view.leave();
+      redraw();
+      showNotice(REPLACED);
+      document.body.classList.add("frozen");
+    }
+    isFrozen = true; // also while the page reloads
+    // Without a member to ask, no request reaches the new cluster.
+    for (const one of cluster.values()) one.source = null;
+    at("asked").replaceChildren();
   }
 
   // Return whether a member runs although this page has never reached it, as behind a proxy for a single port.
@@ -115,6 +145,7 @@
   }
 
   function showNotice(text) {
+    if (isFrozen) return;
     if (at("notice").textContent !== text) at("notice").textContent = text;
     at("notice").hidden = !text;
   }
@@ -177,6 +208,7 @@
   // ---------------------------------------------------------------- drawing
 
   function queueUpdate(update) {
+    if (isFrozen) return;
     pendingUpdates.push(update);
     drawing ||= setTimeout(redraw, recording.trace.steps.length ? DRAW_MILLISECONDS : FIRST_MILLISECONDS);
   }
@@ -323,8 +355,11 @@
   }
 
   function onPaint(states, step) {
-    if (isRemoved(home)) showNotice(`${home.name} was removed. To send requests, open another member's page.`);
-    else writeUnseen();
+    if (isRemoved(home)) {
+      showNotice(`${home.name} was removed. To send requests, open another member's page.`);
+    } else {
+      writeUnseen();
+    }
     writeTable(states);
     if (!isPaused) writeElection();
     if (!isPaused) return store.showRevisions(null);
@@ -352,6 +387,7 @@
   // ---------------------------------------------------------------- pausing, recording and saving
 
   function setLive(isLive) {
+    if (isLive && isFrozen) return;
     isPaused = !isLive;
     at("live").textContent = isLive ? "live" : "paused";
     at("live").setAttribute("aria-pressed", isLive);
@@ -369,6 +405,7 @@
   }
 
   function record() {
+    if (isFrozen) return;
     recording.since = recording.since === null ? now() : null;
     recording.trace.notes = [];
     at("record").setAttribute("aria-pressed", recording.since !== null);

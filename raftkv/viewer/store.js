@@ -186,6 +186,7 @@ function showStore(members, recording, replay) {
     const about = members.about(name);
     const filter = at("filter").value;
     if (!about || busy) return;
+    const isReachable = members.reachable().includes(name); // if not, another cluster may have its port by now
     const revision = pastRevisions ? pastRevisions.get(name) : about.revision;
     const isPast = pastRevisions !== null;
     const wanted = [name, revision, filter, isPast].join(" ");
@@ -196,6 +197,7 @@ function showStore(members, recording, replay) {
       }
       busy = true;
       try {
+        if (!isReachable) throw new Error("no response");
         const found = await call(members.urlOf(name), "kv/range", {
           ...prefixed(filter),
           limit: MAX_KEYS,
@@ -216,7 +218,7 @@ function showStore(members, recording, replay) {
     }
     const cells = [...at("key-rows").querySelectorAll(".lease")];
     const ids = new Set(cells.map((one) => one.dataset.lease).filter((id) => id && id !== "0"));
-    fetchLeases(members.urlOf(name), [...ids].slice(0, 20)).catch(() => {});
+    if (isReachable) fetchLeases(members.urlOf(name), [...ids].slice(0, 20)).catch(() => {});
     for (const cell of cells) cell.textContent = leaseText(cell.dataset.lease);
   }
 

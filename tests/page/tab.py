@@ -1,5 +1,6 @@
 """Page object for the live page, and helpers for all browser tests."""
 
+import json
 import re
 
 from playwright.sync_api import ConsoleMessage, Locator, Page, Request, ViewportSize, expect
@@ -81,3 +82,9 @@ class Tab:
 
     def click(self, name: str) -> None:
         self.page.get_by_role("button", name=name, exact=True).click()
+
+    def saved_document(self) -> dict:
+        with self.page.expect_download() as download:
+            self.click("save page")
+        saved = re.search(r'id="trace">(.*?)</script>', download.value.path().read_text(encoding="utf-8"))
+        return json.loads(saved[1])

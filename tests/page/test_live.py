@@ -1,7 +1,6 @@
 """The live page in a real browser, with a real cluster."""
 
 import base64
-import json
 import re
 from pathlib import Path
 
@@ -88,13 +87,6 @@ def test_put_is_replayed_until_it_is_committed_everywhere(tab: Tab) -> None:
     expect(page.locator("#stage .slot", has_text="x=replay").locator(".committed")).to_have_count(3)
 
 
-def saved_document(tab: Tab) -> dict:
-    with tab.page.expect_download() as download:
-        tab.click("save page")
-    saved = re.search(r'id="trace">(.*?)</script>', download.value.path().read_text(encoding="utf-8"))
-    return json.loads(saved[1])
-
-
 def test_saved_steps_show_no_effect_before_its_cause(tab: Tab, cluster: LocalCluster) -> None:
     page = tab.page
 
@@ -120,7 +112,7 @@ def test_saved_steps_show_no_effect_before_its_cause(tab: Tab, cluster: LocalClu
     finally:
         cluster.resume(leader)
     put(tab.leader(), "all", 3)
-    document = saved_document(tab)
+    document = tab.saved_document()
     assert sum("commits" in step["text"] for step in document["steps"]) >= 14
     assert list(effects_before_causes(document)) == []
 
@@ -132,7 +124,7 @@ def test_restarted_member_is_not_down_while_the_page_reconnects(tab: Tab, cluste
     expect(tab.page.locator("#opinions")).to_have_text(re.compile(r"^n\d, n\d report"))
     cluster.restart(follower)
     expect(tab.page.locator("#opinions")).to_have_text(re.compile(r"^n1, n2, n3 report"))
-    document = saved_document(tab)
+    document = tab.saved_document()
     lane, steps = document["lanes"].index(follower), document["steps"]
     *_, down, unseen, up = (one for one in steps if one["lane"] == lane and "state" in one.get("set", {}))
     assert [one["set"]["state"] for one in (down, unseen, up)] == ["down", "unseen", "up"]
