@@ -12,6 +12,7 @@ PACKAGES = {
     "curl": ("curl",),
     "etcd-client": ("etcdctl",),
     "firefox-esr": ("firefox-esr", "firefox"),
+    "git": ("git",),
     "haproxy": ("haproxy", "/usr/sbin/haproxy"),
     "npm": ("npm",),
     "postgresql": ("pg_ctlcluster", "initdb"),

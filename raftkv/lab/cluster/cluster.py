@@ -474,6 +474,7 @@ class LocalCluster:
             self.layout.token_file.unlink(missing_ok=True)
             if self.layout.tls and self.layout.certs.is_dir() and not self.layout.certs.is_symlink():
                 shutil.rmtree(self.layout.certs)
+            layouts.remove_gitignore(root)
             (root / layouts.LOCK).unlink()
         # A temporary cluster is reached through a symbolic link, which goes too.
         link = Path(self.layout.temporary)

@@ -75,6 +75,8 @@ def _discard(layout: Layout) -> None:
         (layout.root / name).unlink(missing_ok=True)
     for directory in filter(Path.exists, map(layout.folder, layout.members)):
         shutil.rmtree(directory)
+    if layout.made_folder:
+        layouts.remove_gitignore(layout.root)
     (layout.root / layouts.LOCK).unlink()
     if layout.temporary:
         Path(layout.temporary).unlink()

@@ -4,6 +4,7 @@ import json
 import os
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,6 +16,8 @@ DEFAULT_FOLDER = ".raftkv"
 MARKER = "raftkv-cluster.json"
 MARKER_DRAFT = f"{MARKER}.new"
 LOCK = "lock"
+GITIGNORE = ".gitignore"
+GITIGNORE_CONTENT = b"# Created by raftkv: this directory holds logs and private keys.\n*\n"
 TOKEN = "chaos-token"  # noqa: S105 - a file's name
 CERTS = "certs"
 API_SERVER = "kube-apiserver"
@@ -337,7 +340,17 @@ def make_directory(layout: Layout) -> None:
                 f"{command_hint('up --restore FILE')}"
             )
         raise NotOurs(message)
+    is_new = not root.exists()
     root.mkdir(mode=0o700, parents=True, exist_ok=True)
+    if is_new and root.name == DEFAULT_FOLDER:
+        (root / GITIGNORE).write_bytes(GITIGNORE_CONTENT)
+
+
+def remove_gitignore(root: Path) -> None:
+    """Delete the ``.gitignore`` that ``make_directory`` has written. One with other content is the user's."""
+    with suppress(OSError):  # there is none, or it is not a file that raftkv can have written
+        if (root / GITIGNORE).read_bytes() == GITIGNORE_CONTENT:
+            (root / GITIGNORE).unlink()
 
 
 def save(layout: Layout) -> None:

@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.cluster import LocalCluster, free_ports
 from raftkv.lab.cluster.errors import ClusterRunning, NotHealthy, NotOurs, WrongArguments
 from raftkv.platform import files
+from tests.programs import require
 
 pytestmark = pytest.mark.slow
 
@@ -76,6 +78,33 @@ def test_a_copy_of_a_temporary_cluster_is_kept_and_leaves_the_link_alone(tmp_pat
     finally:
         original.down()
     assert not link.is_symlink() and not original.layout.root.exists()
+
+
+def test_git_ignores_a_new_default_directory_and_clean_leaves_nothing(tmp_path: Path) -> None:
+    subprocess.run([require("git"), "init", "--quiet"], cwd=tmp_path, check=True)
+    (tmp_path / "mine.py").touch()
+    cluster = LocalCluster.open_or_create(tmp_path / ".raftkv", 1, free_ports(2))
+    untracked = subprocess.check_output(["git", "ls-files", "--others", "--exclude-standard"], cwd=tmp_path)
+    assert untracked.split() == [b"mine.py"]
+    assert cluster.clean() == [] and not cluster.layout.root.exists()
+
+
+@pytest.mark.parametrize(("name", "exists"), [(".raftkv", True), ("cluster", False)])
+def test_no_other_directory_gets_a_gitignore(tmp_path: Path, name: str, exists: bool) -> None:
+    if exists:
+        (tmp_path / name).mkdir()
+    LocalCluster.open_or_create(tmp_path / name, 1, free_ports(2))
+    assert not (tmp_path / name / ".gitignore").exists()
+
+
+def test_a_users_gitignore_survives_clean_and_a_new_cluster(tmp_path: Path) -> None:
+    cluster = LocalCluster.open_or_create(tmp_path / ".raftkv", 1, free_ports(2))
+    file = cluster.layout.root / ".gitignore"
+    edited = file.read_bytes() + b"!caf\xe9.txt\n"
+    file.write_bytes(edited)
+    assert cluster.clean() == [file]
+    LocalCluster.open_or_create(cluster.layout.root, 1, free_ports(2))
+    assert file.read_bytes() == edited
 
 
 @pytest.mark.parametrize("name", [".DS_Store", "Thumbs.db", "desktop.ini", "._n1"])
