@@ -19,6 +19,8 @@ from raftkv.classroom.answer import GLOBAL_RANDOM, Answer, load
 from raftkv.classroom.card import Card
 from raftkv.classroom.exercise import Lesson
 
+ADVICE = 'Remove or replace it. If only your own tests need it, move it under `if __name__ == "__main__":`.'
+
 MAX_EVENTS = 50_000
 """Calls and returns after which the rest of a file loads unobserved.
 
@@ -73,16 +75,12 @@ class SandboxWarnings:
 
     def texts(self) -> list[str]:
         """Return the warnings, ordered by line."""
-        guard = 'move it under `if __name__ == "__main__":`'
-        found = [
-            (line, f"the import of {module}", "Remove it, or if only your own tests need it,")
-            for (line, module), is_allowed in self._imports.items()
-            if not is_allowed
-        ]
-        found += [(line, f"the call of {name}()", "Remove it, or") for line, name in self._calls.items()]
+        refused_imports = [key for key, is_allowed in self._imports.items() if not is_allowed]
+        found = [(line, f"the import of {module}") for line, module in refused_imports]
+        found += [(line, f"the call of {name}()") for line, name in self._calls.items()]
         return [
-            f"{self._path.name}:{line}: grading may refuse {action}, and give no points. {advice} {guard}."
-            for line, action, advice in sorted(found)
+            f"{self._path.name}:{line}: grading may refuse {action} and give no points. {ADVICE}"
+            for line, action in sorted(found)
         ]
 
     def _import(

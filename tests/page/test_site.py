@@ -14,6 +14,7 @@ import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 
+from raftkv.classroom.allowed_modules import ALLOWED_MODULES
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.wheel import WHEEL_NAME
 from raftkv.lab.invariants.rules import RULES
@@ -95,7 +96,8 @@ def test_wrong_answer_gets_its_report_its_line_a_hint_and_a_diagram(page):
 
 
 def test_right_answer_gets_a_warning_for_each_line_that_grading_may_refuse(page):
-    harmless = "import binascii, logging, os\nfor n in range(99): logging.Logger('').info(n)\n"
+    modules = ", ".join(name for name in ALLOWED_MODULES if name != "pdb")
+    harmless = f"import {modules}\nfor n in range(3): logging.Logger('').info(n)\n"
     assert verdict(page, 6, f"{harmless}import csv\nos.getenv('A')\n{lessons()[6].answer}").startswith("✓")
     warnings = page.locator("#result .warning")
     expect(warnings).to_have_text([re.compile(r"\.py:3: .* csv"), re.compile(r"\.py:4: .* getenv")])

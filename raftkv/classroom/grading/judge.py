@@ -145,7 +145,7 @@ def stop_warnings(grades: Sequence[Grade]) -> list[str]:
     """Return a warning for each answer that the sandbox stopped, because its logic may be right."""
     return [
         f"{one.student.id}: {lessons()[one.exercise].name}.py gets {one.points} of {one.max_points} points "
-        f"because the sandbox stopped it; {one.stopped} Read the answer, which may be right otherwise."
+        f"because {one.stopped} The rest of the answer may be right."
         for one in grades
         if one.stopped
     ]

@@ -54,7 +54,9 @@ HARMLESS = frozenset(("fspath",))
 MODULE_FACTORIES = ("create_builtin", "create_dynamic")
 """Functions that would recreate a module with its original functions, and that raise no audit event."""
 
-SOURCE_NAME = re.compile(r"<\w+>|ex\d\d_\w+\.py")
+ANSWER_NAME = re.compile(r"ex\d\d_\w+\.py")
+
+SOURCE_NAME = re.compile(rf"<\w+>|{ANSWER_NAME.pattern}")
 """Names under which code is compiled. Python tries to open such a file to quote a syntax error, so that
 attempt fails without terminating the process."""
 

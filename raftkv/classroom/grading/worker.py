@@ -22,6 +22,7 @@ import importlib
 import logging
 import os
 import sys
+import traceback
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -44,7 +45,7 @@ from raftkv.classroom.grading.remote import (
     decode_response,
     value_of,
 )
-from raftkv.classroom.grading.sandbox import lock
+from raftkv.classroom.grading.sandbox import ANSWER_NAME, lock
 from raftkv.classroom.grading.scripts import STUDENT_CLASS, Task, first_failure
 from raftkv.classroom.grading.similarity import fingerprints
 from raftkv.classroom.grading.wrong_line import find_line
@@ -95,10 +96,21 @@ class _Pipe:
     def stop(self, what: str) -> NoReturn:
         """Report a forbidden action and exit before the submission can try anything else."""
         try:
-            self.send(framed(("forbidden", what)))
+            self.send(framed(("forbidden", _located(what))))
             self.flush()
         finally:
             self._exit_process(1)
+
+
+def _located(action: str) -> str:
+    """Describe a forbidden action that is in progress, with the submission's line that has led to it."""
+    for frame, line in traceback.walk_stack(sys._getframe()):  # noqa: SLF001
+        # ``import_module``, and from Python 3.15 every import, is stopped at a lock before its audit event.
+        if frame.f_code.co_name == "_find_and_load":
+            action = f"import {frame.f_locals['name']}"
+        elif ANSWER_NAME.fullmatch(frame.f_code.co_filename):
+            return f"{action}, from line {line}"
+    return action
 
 
 class _ReportingProxy:

@@ -48,6 +48,7 @@ REFUSED = {
     "from raftkv.raft import figure2": "import of raftkv.raft.figure2",
     "import raftkv.classroom.exercises.ex00_tape.solution": "ex00_tape.solution",
     "with contextlib.suppress(ImportError): import not_installed": "import of not_installed",
+    "import importlib; importlib.import_module('csv')": "import of importlib",
     "os.getenv('DEBUG')": "getenv()",
     "random.shuffle([1, 2])": "shuffle()",
     "from time import monotonic as clock; clock()": "monotonic()",
@@ -117,7 +118,9 @@ def test_the_sandbox_stops_exactly_the_answers_that_got_a_warning(tmp_path):
     harmless, *refused = grade(hand_in(tmp_path, answers, "ex00_tape.py"), [0], "salt", 2)
     assert harmless.is_right and stop_warnings([harmless]) == []
     assert {(one.points, one.rule) for one in refused} == {(0, "pure")}
-    assert len(stop_warnings(refused)) == len(REFUSED)
+    for line, warning in zip(REFUSED, stop_warnings(refused), strict=True):
+        assert "line 2." in warning
+        assert ("action: import " in warning) == (not REFUSED[line].endswith("()"))
 
 
 @pytest.mark.slow
@@ -135,7 +138,7 @@ def test_an_import_in_a_method_is_named_to_the_student_and_the_teacher(tmp_path,
     assert main(["grade", str(tmp_path / "class"), "--out", "html"]) == 0
     page, errors = capsys.readouterr()
     anna, bert = re.findall("warning: (.*)", errors)
-    assert anna.startswith("anna: ex02_vote.py") and "import csv" in anna
+    assert anna.startswith("anna: ex02_vote.py") and f"import csv, from line {line}." in anna
     assert bert.startswith("bert: ex02_vote.py") and "os.getenv()" in bert
     assert f"<li>{escape(anna)}</li>" in page and f"<li>{escape(bert)}</li>" in page
     for claim in (ALLOWED_IMPORTS, PURE):

@@ -69,8 +69,8 @@ export function writeView({ chapters, exercises }) {
       );
     }
     const notes = warnings.map((text) => make("p", "warning", make("strong", "", "Warning: "), text));
-    if (notes.length) notes.push(folded("What grading allows", make("p", "", rules)));
     showResult("right", make("h2", "", `\u2713 Right: ${exercise.title}`), ...notes, actions);
+    if (notes.length) at("result").append(folded("What grading allows", make("p", "", rules)));
   }
 
   // `request` has what was checked.
