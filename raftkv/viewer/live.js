@@ -12,7 +12,7 @@
   const UNREACHABLE = "is unreachable from this page";
   const REPLACED =
     "A new cluster runs at this address, and this page still shows the old one. " +
-    'To keep its timeline, press "save page". Then reload to see the new cluster.';
+    'To keep it, press "save page". Then reload to see the new cluster.';
   const LOOPBACK = /^https?:\/\/(127\.|localhost\b|\[::1\])/;
   const HINTS = {
     chaos: "Click a link to cut or heal it, or a member to crash it.",
@@ -112,9 +112,12 @@
     };
   }
 
+  const theme = () => getComputedStyle(document.body).color; // each theme has its own text colour
+
   // Reload, unless that would lose a recording or the step that the user is looking at.
   function onNewCluster() {
     if (recording.since === null && !isPaused) {
+      history.replaceState({ theme: theme() }, "");
       location.reload();
     } else {
       view.leave();
@@ -457,6 +460,8 @@
     canCut: isChaos,
   });
   listenToKeys();
+  if (history.state && history.state.theme !== theme()) at("theme").click(); // as before the reload
+  history.replaceState(null, "");
   setLive(true);
   listen(home);
   setInterval(detectPauses, 500);

@@ -82,6 +82,9 @@ function showStore(members, recording, replay) {
 
   const target = () => at("asked").value;
 
+  // Periodic requests go only to a reachable member, because a new cluster may have taken the port of any other.
+  const isReachable = (name) => members.reachable().includes(name);
+
   // ---------------------------------------------------------------- requests
 
   async function request(text, line, path, body, describe) {
@@ -134,9 +137,13 @@ function showStore(members, recording, replay) {
     );
   }
 
+  function putStressKey() {
+    if (isReachable(target())) put(`stress/${count % 10}`, String(++count));
+  }
+
   function toggleStress() {
     if (stress) clearInterval(stress);
-    stress = stress ? 0 : setInterval(() => put(`stress/${count % 10}`, String(++count)), 100);
+    stress = stress ? 0 : setInterval(putStressKey, 100);
     at("stress").setAttribute("aria-pressed", stress > 0);
   }
 
@@ -186,7 +193,6 @@ function showStore(members, recording, replay) {
     const about = members.about(name);
     const filter = at("filter").value;
     if (!about || busy) return;
-    const isReachable = members.reachable().includes(name); // if not, another cluster may have its port by now
     const revision = pastRevisions ? pastRevisions.get(name) : about.revision;
     const isPast = pastRevisions !== null;
     const wanted = [name, revision, filter, isPast].join(" ");
@@ -197,7 +203,7 @@ function showStore(members, recording, replay) {
       }
       busy = true;
       try {
-        if (!isReachable) throw new Error("no response");
+        if (!isReachable(name)) throw new Error("no response");
         const found = await call(members.urlOf(name), "kv/range", {
           ...prefixed(filter),
           limit: MAX_KEYS,
@@ -218,7 +224,7 @@ function showStore(members, recording, replay) {
     }
     const cells = [...at("key-rows").querySelectorAll(".lease")];
     const ids = new Set(cells.map((one) => one.dataset.lease).filter((id) => id && id !== "0"));
-    if (isReachable) fetchLeases(members.urlOf(name), [...ids].slice(0, 20)).catch(() => {});
+    if (isReachable(name)) fetchLeases(members.urlOf(name), [...ids].slice(0, 20)).catch(() => {});
     for (const cell of cells) cell.textContent = leaseText(cell.dataset.lease);
   }
 

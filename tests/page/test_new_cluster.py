@@ -62,12 +62,15 @@ def test_page_keeps_its_timeline_over_a_restart_and_never_mixes_two_clusters(sta
         expect(tab.page.locator("#notice")).to_be_hidden()
         assert any(step.get("set", {}).get("state") == "down" for step in tab.saved_document()["steps"])
     paused.click("live")
+    live.page.locator("#theme").click()
+    dark = live.page.evaluate("getComputedStyle(document.body).backgroundColor")
 
     # One page reaches the other members of the new cluster before its own.
     own, other, _ = (f"{member.client_url}/raftkv/v1/live" for member in old.layout.members)
     recording.page.route(own, lambda route: route.abort("connectionrefused"))
     old.down()
     expect(recording.page.locator("#opinions")).to_have_text("no member is reachable")
+    recording.click("stress")
     recording.page.locator("#filter").fill("n")
     start("new")
     for _ in range(2):  # the second response shows that the page has dropped the first stream
@@ -80,6 +83,8 @@ def test_page_keeps_its_timeline_over_a_restart_and_never_mixes_two_clusters(sta
 
     expect(live.page.locator("#log")).to_contain_text("put new")
     assert keys_in(live.saved_document()) == {"new"}
+    expect(live.page.locator("#key-rows th")).to_have_text(["new"])  # and none from the stress
+    expect(live.page.locator("body")).to_have_css("background-color", dark)
     live.page.close()
 
     for tab in (recording, paused):
