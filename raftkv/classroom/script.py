@@ -228,7 +228,9 @@ def _raised_in(error: BaseException, answer: Path) -> str:
     """Return a remark if the exception only passed through the student's file, from a function of raftkv."""
     frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
     frame = frames[-1]  # the one that raised it
-    is_ours = str(frame.f_globals.get("__name__")).startswith("raftkv.")
+    module = str(frame.f_globals.get("__name__"))
+    # The answer's own imports pass through ``sandbox_warnings``.
+    is_ours = module.startswith("raftkv.") and module != "raftkv.classroom.sandbox_warnings"
     if not is_ours or frame.f_code.co_filename == str(answer):
         return ""
     return f" (raised in raftkv's {frame.f_code.co_qualname}, during a call from your code)"

@@ -97,6 +97,12 @@ def test_a_large_import_does_not_hide_later_calls(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
+def test_a_mistyped_import_is_not_blamed_on_raftkv():
+    verdict = check_source(2, lessons()[2].answer.replace("free = ", "import maths; free = "))
+    assert (verdict["got"], verdict["warnings"]) == ("ModuleNotFoundError: No module named 'maths'", [])
+
+
+@pytest.mark.slow
 def test_no_stub_gets_a_warning():
     for lesson in lessons().values():
         with SandboxWarnings(lesson.stub, lesson) as warnings:
