@@ -52,7 +52,7 @@ REFUSED = {
     "os.getenv('DEBUG')": "getenv()",
     "random.shuffle([1, 2])": "shuffle()",
     "from time import monotonic as clock; clock()": "monotonic()",
-    "datetime.date.today()": "today()",
+    "datetime.datetime.now().strftime('%H')": "strftime()",
     "os.path.abspath(__file__)": "abspath()",
     "pathlib.Path(__file__).resolve()": "resolve()",
     "open('notes.txt', 'wb').close()": "open()",
