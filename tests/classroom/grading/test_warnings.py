@@ -98,8 +98,8 @@ def test_a_large_import_does_not_hide_later_calls(tmp_path, monkeypatch):
 
 @pytest.mark.slow
 def test_a_mistyped_import_is_not_blamed_on_raftkv():
-    verdict = check_source(2, lessons()[2].answer.replace("free = ", "import maths; free = "))
-    assert (verdict["got"], verdict["warnings"]) == ("ModuleNotFoundError: No module named 'maths'", [])
+    verdict = check_source(2, lessons()[2].answer.replace("free = ", "import qzx; free = "))
+    assert (verdict["got"], verdict["warnings"]) == ("ModuleNotFoundError: No module named 'qzx'", [])
 
 
 @pytest.mark.slow
