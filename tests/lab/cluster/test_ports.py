@@ -9,6 +9,7 @@ import pytest
 
 from raftkv.lab.cluster import ports
 from raftkv.lab.cluster.layout import DEFAULT_PORTS
+from raftkv.platform.processes import is_port_closing
 from tests.cli.command import environment
 
 pytestmark = pytest.mark.slow
@@ -59,7 +60,9 @@ def test_client_owns_its_local_port() -> None:
 
 
 def test_unused_port_has_no_visible_owner() -> None:
-    assert ports.owner(ports.free_ports(1)[0]) == "a process that this user cannot see"
+    # A free port may still have an earlier test's connection in TIME_WAIT.
+    unused = next(port for port in ports.free_ports(10) if not is_port_closing(port))
+    assert ports.owner(unused) == "a process that this user cannot see"
 
 
 def test_xdist_workers_get_disjoint_ports(monkeypatch: pytest.MonkeyPatch) -> None:
