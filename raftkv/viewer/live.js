@@ -42,6 +42,7 @@
     urlOf: (name) => cluster.get(name)?.urls[0],
     about: (name) => cluster.get(name)?.about,
     reachable: () => members.names().filter((name) => isReachable(cluster.get(name))),
+    isConnected: (name) => Boolean(cluster.get(name)?.source), // also true of a paused member
   };
 
   // ---------------------------------------------------------------- connections

@@ -70,8 +70,8 @@ async function* watching(url, request, signal) {
 const changeText = ({ type, kv }) =>
   `rev ${kv.mod_revision} ${type === "DELETE" ? "DELETE" : "PUT"} ${short(decoded(kv.key))} ${type === "DELETE" ? "" : short(decoded(kv.value))}`;
 
-// Set up the panel. `members` provides `urlOf(name)`, `about(name)` and `reachable()`. Requests are added to
-// `recording`. `replay(request)` plays one back.
+// Set up the panel. `members` provides `urlOf(name)`, `about(name)`, `reachable()` and `isConnected(name)`.
+// Requests are added to `recording`. `replay(request)` plays one back.
 function showStore(members, recording, replay) {
   const leases = new Map(); // id -> remaining TTL, and when it was fetched
   let shown = "";
@@ -82,7 +82,8 @@ function showStore(members, recording, replay) {
 
   const target = () => at("asked").value;
 
-  // Periodic requests go only to a reachable member, because a new cluster may have taken the port of any other.
+  // Periodic requests go only to a connected member, because a new cluster may have taken the port of any other.
+  // The key list also skips a paused member, since it waits for each response.
   const isReachable = (name) => members.reachable().includes(name);
 
   // ---------------------------------------------------------------- requests
@@ -138,7 +139,7 @@ function showStore(members, recording, replay) {
   }
 
   function putStressKey() {
-    if (isReachable(target())) put(`stress/${count % 10}`, String(++count));
+    if (members.isConnected(target())) put(`stress/${count % 10}`, String(++count));
   }
 
   function toggleStress() {

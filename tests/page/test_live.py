@@ -212,6 +212,21 @@ def test_page_that_is_opened_during_a_pause_shows_it(tab: Tab, cluster: LocalClu
     tab.leader()
 
 
+def test_stress_sends_puts_to_a_paused_member(tab: Tab, cluster: LocalCluster) -> None:
+    put_url = f"{cluster.layout.members[2].client_url}/v3/kv/put"
+    tab.page.route(put_url, lambda route: route.abort("connectionreset"))  # other tests share the store
+    tab.page.locator("#asked").select_option("n3")
+    cluster.pause("n3")
+    try:
+        expect(tab.page.locator("#stage [data-member=n3] .status")).to_have_text("paused")
+        with tab.page.expect_request(put_url):
+            tab.click("stress")
+        tab.click("stress")
+    finally:
+        cluster.resume("n3")
+    tab.leader()
+
+
 def test_watch_asks_a_notebooks_proxy_to_stream_it(tab: Tab) -> None:
     with tab.page.expect_request("**/v3/watch") as sent:
         tab.click("watch")
