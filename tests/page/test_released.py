@@ -3,6 +3,7 @@
 import json
 import re
 import threading
+from itertools import pairwise
 from zipfile import ZipFile
 
 import pytest
@@ -16,7 +17,22 @@ from tests.release import FIXTURES, RELEASES
 from tests.release.browser import DESCRIBE_RUN, second_layer
 from tests.release.harness import run
 
-WITH_A_SITE = [one for one in RELEASES if one not in ("0.1.0", "0.2.0")]
+
+def contents_of(file):
+    """Return a fixture's bytes. For an archive, return those of each file in it, without the timestamps."""
+    if file.suffix != ".zip":
+        return file.read_bytes()
+    with ZipFile(file) as archive:
+        return {name: archive.read(name) for name in archive.namelist()}
+
+
+def site_fixtures(version):
+    return {file.name: contents_of(file) for file in (FIXTURES / version).glob("browser*")}
+
+
+WITH_A_SITE = [new for old, new in pairwise(RELEASES) if site_fixtures(new) != site_fixtures(old)]
+"""The releases to test. One with the same fixtures as the release before would repeat that one's tests."""
+
 WITH_CHAPTERS = [one for one in WITH_A_SITE if one != "0.3.0"]
 WITH_PROGRAMS = [one for one in WITH_CHAPTERS if one != "0.4.0"]
 WITH_NOTES = [one for one in WITH_PROGRAMS if one != "0.5.0"]
