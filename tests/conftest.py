@@ -23,10 +23,13 @@ ALLOWED_SKIP = "git does not have commit"
 """The only reason to skip a test in CI: the upgrade tests run the release, which a shallow clone lacks."""
 
 PROCESSES = (
-    *("lab/chaos", "e2e", "lab/cluster", "page", "lab/faults", "testing"),
+    *("lab/chaos", "e2e", "page", "lab/cluster", "lab/faults", "testing"),
     *("tools/openapi", "tools/test_killing.py", "tools/test_full_disk.py"),
 )
-"""Suites whose tests run clusters of real processes. At most every second worker runs these."""
+"""Suites whose tests run clusters of real processes. At most every second worker runs these.
+
+They are assigned to those workers in turn. ``e2e`` and ``page`` take longest, so they must be neighbours.
+"""
 
 SPARE_WORKERS = 2
 """Workers beyond one for each core: many tests wait for elections and leases, and would leave a core idle."""
