@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 PACKAGES = {
-    "chromium": ("chromium", "google-chrome"),
+    "chromium": ("chromium-headless-shell", "chromium", "google-chrome"),  # the first needs the least CPU
     "curl": ("curl",),
     "etcd-client": ("etcdctl",),
     "firefox-esr": ("firefox-esr", "firefox"),
