@@ -26,11 +26,25 @@ RELEASES = {
     "0.9.0": "0daf91fe",
     "0.9.1": "3884d98f",
     "0.9.2": "0d8ac7cb",
+    "0.9.3": "f0b7e255",
 }
 """The commit of each released version."""
 
 FIXTURES = Path(__file__).parent / "fixtures"
 ROOT = Path(__file__).parents[2]
+
+
+def surface_file(part: str, version: str) -> Path | None:
+    """Return the file with one part of a release's surface: its own, or else the newest earlier one.
+
+    A release has no file for a part that equals the previous release's.
+    """
+    versions = list(RELEASES)
+    for candidate in reversed(versions[: versions.index(version) + 1]):
+        file = FIXTURES / candidate / f"surface-{part}.json"
+        if file.exists():
+            return file
+    return None
 
 
 def check_out_release(version: str, directory: Path) -> None:

@@ -16,7 +16,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import raftkv
-from tests.release import FIXTURES, ROOT, check_out_release, files, surface
+from tests.release import FIXTURES, ROOT, check_out_release, files, surface, surface_file
 
 
 def hide_own_paths(directory):
@@ -44,9 +44,13 @@ def record_files(name, scratch, fixtures):
 
 
 def record_surface(scratch, fixtures):
+    """Write each part of the surface, unless the newest file for it already has that content."""
     for part, entries in surface.record(scratch).items():
         lines = ",\n".join(f"{json.dumps(key)}: {json.dumps(entries[key])}" for key in sorted(entries))
-        (fixtures / f"surface-{part}.json").write_text(f"{{\n{lines}\n}}\n", encoding="utf-8")
+        text = f"{{\n{lines}\n}}\n"
+        recorded = surface_file(part, fixtures.name)
+        if recorded is None or recorded.read_text(encoding="utf-8") != text:
+            (fixtures / f"surface-{part}.json").write_text(text, encoding="utf-8")
 
 
 def main(version, *names):

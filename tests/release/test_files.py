@@ -32,6 +32,7 @@ UNCHANGED = {
     "0.9.0": tuple(files.KINDS.keys() - {"chaos-story", "interrupted-run", *DOWNLOADS}),
     "0.9.1": tuple(files.KINDS.keys() - {"interrupted-run", "warned-run"}),
     "0.9.2": tuple(files.KINDS.keys() - {"reset-answers"}),
+    "0.9.3": tuple(files.KINDS.keys() - {"local-cluster"}),
 }
 """Kinds of files that have the format of the release before. Only ``--long`` reads both."""
 

@@ -2,16 +2,29 @@
 
 import json
 from importlib.metadata import distribution
+from itertools import pairwise
 
 import pytest
 
 import raftkv.client
 from raftkv.raft.core import Raft
-from tests.release import FIXTURES, RELEASES, surface
+from tests.release import FIXTURES, RELEASES, surface, surface_file
 
 
 def released(part, version):
-    return json.loads((FIXTURES / version / f"surface-{part}.json").read_text(encoding="utf-8"))
+    return json.loads(surface_file(part, version).read_text(encoding="utf-8"))
+
+
+@pytest.mark.parametrize("part", ["python", "commands", "network"])
+def test_no_release_keeps_a_copy_of_the_previous_surface(part):
+    for previous, version in pairwise(RELEASES):
+        if surface_file(part, version) != surface_file(part, previous):
+            assert released(part, version) != released(part, previous), version
+
+
+def test_a_release_without_its_own_surface_is_tested_against_the_newest_earlier_one():
+    assert surface_file("network", "0.6.0") == FIXTURES / "0.4.0" / "surface-network.json"
+    assert surface_file("python", "0.6.0") == FIXTURES / "0.6.0" / "surface-python.json"
 
 
 @pytest.mark.parametrize("version", RELEASES)
