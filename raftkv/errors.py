@@ -150,6 +150,10 @@ class TooManyBackups(TooManyRequests):
     """This member is already sending ``--max-backups`` backups."""
 
 
+class CompactionPending(TooManyRequests):
+    """A write does not fit into the quota now, but may once this member has freed its compacted history."""
+
+
 class RequestTimedOut(RaftKvError):
     """The request timed out. Its outcome is *unknown*: it may have taken effect, or may still do so."""
 

@@ -78,6 +78,7 @@ _FIXED: dict[type[errors.RaftKvError], Status] = {
             errors.TooManyWrites,
             errors.TooManyCallBytes,
             errors.TooManyStreamBytes,
+            errors.CompactionPending,
         ),
         Status(2, 500, "etcdserver: too many requests"),
     ),

@@ -84,7 +84,7 @@ class KvService:
         """Write one key."""
         size = check_message(request, self._max_request_bytes)
         if not self._node.quota.admits(request):
-            await self._node.quota.refuse()  # activates the NOSPACE alarm, then raises
+            await self._node.quota.refuse(request)  # raises, and activates NOSPACE if the store is full
         validate.check_put(request)
         check_proposal(size, self._max_request_bytes)
         response: PutResponse = await self._node.propose(request, current_principal())
@@ -160,7 +160,7 @@ class KvService:
         """
         size = check_message(request, self._max_request_bytes)
         if not self._node.quota.admits(request):
-            await self._node.quota.refuse()
+            await self._node.quota.refuse(request)
         validate.check_txn(request, self._max_txn_ops)
         cost = estimate_cost(request, self._store.table, self._max_txn_ops)
         read_only = is_read_only(request)

@@ -71,7 +71,7 @@ class LeaseService:
     async def grant(self, request: LeaseGrantRequest) -> LeaseGrantResponse:
         """Grant a lease. A TTL below the minimum is raised to it; an id is chosen if the request has none."""
         if not self._node.quota.admits(request):
-            await self._node.quota.refuse()
+            await self._node.quota.refuse(request)
         self._node.machine.alarms.check(request)  # as in etcd, alarms take precedence
         validate.check_grant(request)
         if len(self._node.machine.leases) >= self._node.config.max_leases:

@@ -42,6 +42,11 @@ class State:
         """Estimated size of the data in bytes. The quota applies to this figure."""
         return self.store.size_bytes + self.leases.size_bytes
 
+    @property
+    def settled_size_bytes(self) -> int:
+        """The part of ``size_bytes`` that no pending compaction can free. Only it can raise NOSPACE."""
+        return self.store.settled_size_bytes + self.leases.size_bytes
+
     def sections(self) -> tuple[Section, ...]:
         """Return all sections in snapshot order."""
         return (

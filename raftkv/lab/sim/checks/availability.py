@@ -162,6 +162,10 @@ class Availability(Listener):
         elif kind in WAITS and node is not None:
             # A request is *alone* if its member has no other call, waiting proposal or unapplied entry.
             is_idle = not node.waiting and node.status().log.last_index == node.applied_index
+            # Under a quota, history that waits to be freed is a reason to reject a write, too.
+            is_freeing = node.machine.settled_size_bytes < node.machine.size_bytes
+            if is_freeing and node.config.quota_backend_bytes > 0:
+                is_idle = False
             alone = is_idle and self._calls_at(member) == 1
             self._requests[stream.call] = _Request(member, node, kind, self._world.loop.now, alone)
 

@@ -4,13 +4,18 @@ Services check the quota before they propose. A request that does not fit is rej
 the NOSPACE alarm through the log. From then on every member rejects requests that add data. A member that
 gets no client writes raises the alarm too, once the applied data exceeds its limit. As in etcd, a compaction
 does not reduce the counted size; only a defragmentation does.
+
+The exception is growth while a compaction is pending, as on a member that applies its log faster than it
+frees the compacted history. The size may then fall again by itself, so that growth raises no alarm. A request
+that does not fit because of it is still rejected, since the store may really be full. It does not wait for
+the compaction, which a snapshot can hold up for longer than a request's timeout.
 """
 
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from raftkv.errors import NodeStopped, QuotaExceeded, RaftKvError
+from raftkv.errors import CompactionPending, NodeStopped, QuotaExceeded, RaftKvError
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
 from raftkv.server.state.alarms import growth_of
 from raftkv.server.state.machine import Machine
@@ -37,8 +42,15 @@ class Quota:
         growth = growth_of(request)
         return growth == 0 or self.limit < 0 or self._machine.size_bytes + growth < self.limit
 
-    async def refuse(self) -> None:
-        """Raise the alarm for this member, then raise QuotaExceeded."""
+    async def refuse(self, request: Any) -> None:
+        """Reject a request that was not admitted: raise the alarm for this member, then raise QuotaExceeded.
+
+        If the request may fit after a pending compaction, raise CompactionPending and no alarm.
+        """
+        if self._machine.settled_size_bytes + growth_of(request) < self.limit:
+            if self._machine.alarms.raised(AlarmType.NOSPACE):
+                raise QuotaExceeded  # trying again would not help
+            raise CompactionPending
         await self._raise_alarm()
         raise QuotaExceeded
 
@@ -53,6 +65,8 @@ class Quota:
             await asyncio.sleep(CHECK_SECONDS)
             store = self._machine.store
             if store.writes != seen and self._machine.size_bytes >= self.limit:
+                if self._machine.settled_size_bytes < self.limit:
+                    continue  # check these writes again, until the pending compaction has finished
                 await self._raise_alarm()
             seen = store.writes
 

@@ -1,7 +1,7 @@
 """Physical compaction: removing old versions in slices.
 
 Applying a compaction only moves the compact revision, below which reads fail, and it does so identically on
-every member. Each member then removes the old versions at its own pace, which no response reveals.
+every member. Each member then removes the old versions at its own pace, which only its size reveals.
 """
 
 from collections.abc import Callable
@@ -59,6 +59,11 @@ class Compactor:
         """Whether any reader is open."""
         return bool(self._pins)
 
+    @property
+    def is_pending(self) -> bool:
+        """Whether compacted versions still wait to be removed."""
+        return self.done < self.revision
+
     def restore(self, revision: int) -> None:
         """Start from a loaded table that is already physically compacted to ``revision``."""
         self.revision = self.done = revision
@@ -75,7 +80,7 @@ class Compactor:
         The first change of a key drops all of that key's obsolete versions, which may be a long history. So
         the number of dropped versions has a limit of its own.
         """
-        if self.done >= self.revision:
+        if not self.is_pending:
             return False
         target = min(self.revision, *self._pins) if self._pins else self.revision
         if target <= self.done:
@@ -90,7 +95,7 @@ class Compactor:
         if walked and dropped < 2 * budget:
             self.done = target
             self._pruned.clear()
-        return self.done < self.revision
+        return self.is_pending
 
     def _prune(self, batch: list[Version], target: int) -> bool:
         """Prune the keys in ``batch`` and advance past it. Return False if the step's drop limit is reached.

@@ -76,9 +76,19 @@ class Store:
     def size_bytes(self) -> int:
         """Estimated size of the keys, values and history, in bytes.
 
-        Like etcd's database file, it shrinks on defragmentation, not on compaction.
+        Like etcd's database file, it shrinks on defragmentation, not on compaction. The exception is what it
+        gained while a compaction was pending: see ``settled_size_bytes``.
         """
         return self.table.size_bytes
+
+    @property
+    def settled_size_bytes(self) -> int:
+        """The part of ``size_bytes`` that is certain to remain until a defragmentation.
+
+        While a compaction is pending, the size in use includes history that only waits to be freed. A member
+        that catches up can hold many times its usual size in that way, so only the recorded peak is certain.
+        """
+        return self.table.peak_bytes if self._compactor.is_pending else self.table.size_bytes
 
     @property
     def size_in_use_bytes(self) -> int:
@@ -180,7 +190,7 @@ class Store:
     @property
     def has_garbage(self) -> bool:
         """Whether ``compact_step`` has anything to free."""
-        return self._compactor.done < self._compactor.revision or bool(self._published)
+        return self._compactor.is_pending or bool(self._published)
 
     def check_range(self, request: RangeRequest) -> None:
         """Raise EmptyKey, InvalidSortOption, FutureRevision or Compacted."""
@@ -238,6 +248,8 @@ class Store:
             raise errors.Compacted
         if request.revision > self.revision:
             raise errors.FutureRevision
+        if not self._compactor.is_pending:  # otherwise the size includes what an earlier compaction will free
+            self.table.record_peak()
         self._compactor.compact(request.revision)
         return CompactionResponse(ResponseHeader(revision=self.revision))
 

@@ -164,7 +164,7 @@ class VersionTable:
         self.counts = OperationCounts()
         self.attachments = Attachments()
         self.size_in_use_bytes = 0
-        self._peak_bytes = 0
+        self.peak_bytes = 0
         self._visible = LATEST
         self._staged: StagedRevision | None = None
 
@@ -185,12 +185,16 @@ class VersionTable:
 
     @property
     def size_bytes(self) -> int:
-        """The peak size in bytes since the start or the last ``reset_peak``."""
-        return max(self._peak_bytes, self.size_in_use_bytes)
+        """The size in use or the recorded peak, whichever is larger."""
+        return max(self.peak_bytes, self.size_in_use_bytes)
+
+    def record_peak(self) -> None:
+        """Keep ``size_bytes`` at or above its present value until ``reset_peak``."""
+        self.peak_bytes = self.size_bytes
 
     def reset_peak(self) -> None:
         """Reset the peak size to the size in use."""
-        self._peak_bytes = 0
+        self.peak_bytes = 0
 
     def live(self, key: bytes) -> Version | None:
         """Return the current version of ``key``, or None if it does not exist."""
@@ -356,7 +360,6 @@ class VersionTable:
         return count
 
     def _forget(self, versions: list[Version]) -> None:
-        self._peak_bytes = self.size_bytes
         self.size_in_use_bytes -= content_bytes(versions) + len(versions) * VERSION_OVERHEAD_BYTES
 
 

@@ -11,6 +11,7 @@ import pytest
 
 import raftkv
 from raftkv.errors import ConfigError
+from raftkv.lab.sim.checks.availability import MAX_IDLE_REJECTIONS
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import Scenario, parse_scenario
 from raftkv.lab.sim.scenario_file import read_scenario
@@ -182,6 +183,29 @@ def test_small_quota_raises_the_alarm_and_the_operator_clears_it() -> None:
         assert node.machine.store.live_keys == 2
     finally:
         cluster.close()
+
+
+def test_writes_that_a_pending_compaction_refuses_are_no_failure_of_liveness():
+    """An idle member rejects them as too many, while a reader holds up the compaction."""
+    lines = ["# raftkv scenario 1", "option quota-bytes 2000", "at 10 c1 via n1 put k v"]
+    lines += ["at 11 c1 via n1 compact revision=2"]
+    lines += [f"at {12 + n} c1 via n1 put k v*900" for n in range(MAX_IDLE_REJECTIONS + 2)]
+    lines += ["heal at 20 with n1 n2 n3"]
+    found = []
+
+    def hold_up_compaction(world):
+        def pin():
+            machine = world.members[1].node.machine
+            world.loop.call_world_at(
+                19, lambda: found.append((machine.store.revision, machine.alarms.raised()))
+            )
+            world.loop.call_world_at(19, machine.store.pin(1))
+
+        world.loop.call_world_at(10.5, pin)
+
+    result = run_scenario(parse_scenario("\n".join(lines)), on_world=hold_up_compaction)
+    assert result.passed, result.check
+    assert found == [(3, [])], "one large put fits, and the others raise no alarm"
 
 
 def found_only_with(option: str, *lines: str) -> str:
