@@ -36,8 +36,14 @@ CONNECTION_WINDOW: Final = 4 << 20
 MAX_HEADER_FRAMES: Final = 16
 """Frames per header block; more close the connection. Four full frames hold the largest allowed block."""
 
+MAX_RESET_BURST: Final = 10_000
+"""New, unanswered streams that a client may reset together; more close the connection (CVE-2023-44487).
+
+After a pause, a member reads all the calls that passed their deadlines meanwhile as one burst.
+"""
+
 MAX_RESETS_PER_SECOND: Final = 1000
-"""Streams that a client may open and reset per second; more close the connection (CVE-2023-44487)."""
+"""The rate at which a client regains the right to such resets, up to ``MAX_RESET_BURST``."""
 
 MAX_UNREAD_BYTES: Final = 1 << 20
 """Output buffered for a client that does not read. Beyond this, reading from the client is paused."""
@@ -105,7 +111,7 @@ class Http2Connection(asyncio.Protocol):
         self._outgoing: list[bytes] = []
         self._table_size = DEFAULT_TABLE_SIZE  # of the client's HPACK decoder, which stays empty
         self._owes_size_update = False
-        self._resets = 0
+        self._resets = 0  # the part of MAX_RESET_BURST that is used up
         self._last_swept_stream = 0  # highest stream id at the previous sweep
         self._is_draining = False
         self._abort_timer: asyncio.TimerHandle | None = None
@@ -350,9 +356,10 @@ class Http2Connection(asyncio.Protocol):
             return
         self._charge(-stream.cost)
         stream.lose()
-        if stream_id > self._last_swept_stream:  # only new streams count: old ones may well end together
+        # Old streams may well end together, and many clients end a stream by a reset once it is answered.
+        if stream_id > self._last_swept_stream and not stream.headers_sent:
             self._resets += 1
-        if self._resets > MAX_RESETS_PER_SECOND:
+        if self._resets > MAX_RESET_BURST:
             raise Http2Error(ErrorCode.ENHANCE_YOUR_CALM, "too many streams were opened and reset")
 
     # ---------------------------------------------------------------- control frames
@@ -402,7 +409,7 @@ class Http2Connection(asyncio.Protocol):
             self._keepalive.acknowledged()
             return
         self.transport.write(frames.frame(FrameType.PING, Flag.ACK, CONNECTION, payload))
-        if self._keepalive.are_too_many(calls=len(self._streams)):
+        if self._keepalive.are_too_many():
             raise Http2Error(ErrorCode.ENHANCE_YOUR_CALM, "too_many_pings")
 
     def _on_push_promise(self, flags: int, stream_id: int, payload: bytes) -> None:
@@ -472,7 +479,8 @@ class Http2Connection(asyncio.Protocol):
 
     def sweep(self) -> None:
         """Send a keepalive ping, or drop a client that is too slow. Called once a second."""
-        self._resets, self._last_swept_stream = 0, self._last_stream
+        self._resets = max(0, self._resets - MAX_RESETS_PER_SECOND)
+        self._last_swept_stream = self._last_stream
         if self._are_headers_overdue():
             self._limits.on_reject("max-header-seconds")
             self.transport.abort()

@@ -1,12 +1,10 @@
 """gRPC keepalive, following grpc-go: how often a client may ping, and when the server pings it."""
 
 from collections.abc import Callable
+from math import inf
 from typing import Final
 
 from raftkv.server.api.limits import DEFAULT_KEEPALIVE, KeepaliveTimes
-
-MIN_IDLE_PING_SECONDS: Final = 7200.0
-"""Minimum interval between a client's pings while it has no calls; an earlier ping is a strike."""
 
 MAX_STRIKES: Final = 2
 
@@ -17,7 +15,7 @@ class Keepalive:
     def __init__(self, now: Callable[[], float], times: KeepaliveTimes = DEFAULT_KEEPALIVE) -> None:
         self._now = now
         self._times = times
-        self._last = -MIN_IDLE_PING_SECONDS
+        self._last = -inf
         self._strikes = 0
         self._is_forgiven = False
         self._last_received = now()
@@ -27,14 +25,14 @@ class Keepalive:
         """Record that the server sent data, which makes the client's next ping acceptable."""
         self._is_forgiven = True
 
-    def are_too_many(self, calls: int) -> bool:
-        """Count a client's ping, and return whether it pings too often. ``calls`` is its open streams."""
+    def are_too_many(self) -> bool:
+        """Count a client's ping, and return whether it pings too often."""
         now = self._now()
         since, self._last = now - self._last, now
         self._last_received = now
         if self._is_forgiven:
             self._is_forgiven, self._strikes = False, 0
-        elif since < (self._times.min_time if calls else MIN_IDLE_PING_SECONDS):
+        elif since < self._times.min_time:
             self._strikes += 1
         return self._strikes > MAX_STRIKES
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import gzip
+import itertools
 from collections.abc import Sequence
 from contextlib import suppress
 
@@ -159,12 +160,18 @@ class FakeTransport(asyncio.Transport):
         self.written: list[int] = []
         self.unread = 0
         self.reads = True
+        self.is_closed = False
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
         self.written.append(len(data))
 
+    def close(self) -> None:
+        self.is_closed = True
+
+    abort = close
+
     def is_closing(self) -> bool:
-        return False
+        return self.is_closed
 
     def get_write_buffer_size(self) -> int:
         return self.unread
@@ -457,13 +464,62 @@ async def test_more_data_than_the_window_allows_ends_the_connection(port: int) -
 
 
 async def test_rapid_resets_close_the_connection(port: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(connection_module, "MAX_RESETS_PER_SECOND", 20)
+    monkeypatch.setattr(connection_module, "MAX_RESET_BURST", 20)
     head = BLOCKS["put"]
     calls = b"".join(
         frame(FrameType.HEADERS, STREAM, number, head) + frames.reset(number, ErrorCode.CANCEL)
         for number in range(1, 60, 2)
     )
     assert (await answer_to(port, calls))[0] == ErrorCode.ENHANCE_YOUR_CALM
+
+
+class CancellingClient(FakeTransport):
+    """A client that cancels each call as soon as it has opened it."""
+
+    def __init__(self, begin):
+        super().__init__()
+        self._numbers = itertools.count(1, 2)
+        self.connection = connection_to(self, begin)
+
+    def cancel(self, calls):
+        for number in itertools.islice(self._numbers, calls):
+            opening = frame(FrameType.HEADERS, STREAM, number, BLOCK)
+            self.connection.data_received(opening + frames.reset(number, ErrorCode.CANCEL))
+
+
+async def test_cancelling_answered_calls_never_closes_the_connection():
+    """Go's ``KeepAliveOnce`` cancels its stream once it has the response."""
+
+    def answer(stream):
+        stream.begin(BLOCK)
+        return DiscardReceiver()
+
+    client = CancellingClient(answer)
+    client.cancel(12_000)
+    assert not client.is_closed
+
+
+@pytest.mark.parametrize("idle_seconds", [0, 60])
+async def test_a_burst_of_cancellations_is_allowed_up_to_its_limit(idle_seconds):
+    """A member that was paused reads all the cancellations of that time together."""
+    client = CancellingClient(lambda _: DiscardReceiver())
+    for _ in range(idle_seconds):
+        client.connection.sweep()
+    client.cancel(10_000)
+    assert not client.is_closed
+    client.cancel(1)
+    assert client.is_closed
+
+
+async def test_after_a_burst_a_thousand_cancellations_a_second_are_allowed():
+    client = CancellingClient(lambda _: DiscardReceiver())
+    client.cancel(10_000)
+    for _ in range(3):
+        client.connection.sweep()
+        client.cancel(1000)
+    assert not client.is_closed
+    client.cancel(1)
+    assert client.is_closed
 
 
 @pytest.mark.parametrize("method", ["KV/Put", "Watch/Watch"])
@@ -484,7 +540,7 @@ async def test_immediately_reset_call_leaves_no_warning(
 async def test_many_long_running_calls_may_be_reset_together(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(connection_module, "MAX_RESETS_PER_SECOND", 20)
+    monkeypatch.setattr(connection_module, "MAX_RESET_BURST", 20)
     connection = connection_to(FakeTransport(), lambda _: DiscardReceiver())
     numbers = range(1, 100, 2)
     connection.data_received(b"".join(frame(FrameType.HEADERS, STREAM, number, BLOCK) for number in numbers))
@@ -611,6 +667,19 @@ def test_silent_client_is_pinged_and_then_dropped() -> None:
     assert not keepalive.is_dead()
 
 
+@pytest.mark.parametrize(("seconds", "is_closed"), [(5.0, False), (4.0, True)])
+async def test_an_idle_connection_may_ping_as_often_as_a_busy_one(seconds, is_closed):
+    now = [0.0]
+    transport = FakeTransport()
+    connection = Http2Connection(lambda _: None, lambda _: None, lambda: now[0])
+    connection.connection_made(transport)
+    connection.data_received(frames.PREFACE + frames.settings({}))
+    for _ in range(10):
+        connection.data_received(frame(FrameType.PING, 0, 0, b"12345678"))
+        now[0] += seconds
+    assert transport.is_closed is is_closed
+
+
 def test_pings_are_allowed_after_data_or_a_pause() -> None:
     now = [0.0]
     keepalive = Keepalive(lambda: now[0])
@@ -619,7 +688,7 @@ def test_pings_are_allowed_after_data_or_a_pause() -> None:
         answers = []
         for _ in range(count):
             now[0] += pause
-            answers.append(keepalive.are_too_many(calls=1))
+            answers.append(keepalive.are_too_many())
         return answers
 
     assert not any(pings(20, DEFAULT_KEEPALIVE.min_time))
