@@ -3,8 +3,9 @@
 Behaviour follows grpc-gateway v1.16, as etcd 3.5 runs it.
 """
 
+import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from itertools import chain
 from typing import Any, Self
@@ -39,6 +40,7 @@ from raftkv.server.api.status import DEADLINE_EXCEEDED, Status
 from raftkv.server.api.stream_scope import ClientGone, stream_scope
 from raftkv.server.auth.principal import acting_as
 from raftkv.server.node.node import Node
+from raftkv.server.runtime.gc import forget_cancellation
 from raftkv.server.runtime.scheduler import give_way
 from raftkv.server.service.checks import MESSAGE_OVERHEAD_BYTES
 from raftkv.tls.x509 import common_name
@@ -185,9 +187,15 @@ class JsonGateway:
         async def answer(messages: AsyncIterator[Any]) -> AsyncGenerator[Any, None]:
             async for message in messages:
                 self.routes.check(message)
-                async with aclosing(route.call(message)) as responses:
-                    async for response in responses:
-                        yield response
+                reader = asyncio.create_task(_discard(messages), name="websocket-reader")
+                reader.add_done_callback(forget_cancellation)
+                try:
+                    async with aclosing(route.call(message)) as responses:
+                        async for response in responses:
+                            yield response
+                finally:
+                    reader.cancel()
+                    await asyncio.wait({reader})
                 return
 
         return answer
@@ -206,6 +214,13 @@ class JsonGateway:
             self._node, options.seconds, request.transport, needs_leader=options.needs_leader
         )
         return await streams.answer_stream(request, route.call(message), scope, call, self._heartbeats)
+
+
+async def _discard(messages: AsyncIterator[Any]) -> None:
+    """Read and ignore a WebSocket's messages. Only reading answers its pings and notices that it closes."""
+    with suppress(RaftKvError, ConnectionError):
+        async for _ in messages:
+            pass
 
 
 def _counted(chunks: Iterator[bytes], call: Call) -> Iterator[bytes]:

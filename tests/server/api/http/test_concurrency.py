@@ -9,8 +9,9 @@ import pytest
 from raftkv.errors import RequestTimedOut
 from raftkv.schema.lease import LeaseGrantRequest
 from tests.server.api.http.client import call, encode
-from tests.server.api.http.websocket import TEXT, Socket
+from tests.server.api.http.websocket import CLOSE, PING, PONG, TEXT, Socket
 from tests.server.service.fake_node import FakeNode
+from tests.waiting import until
 
 
 def b64(text: str) -> str:
@@ -105,6 +106,45 @@ async def test_the_leader_is_observed_over_a_websocket(port: int, node: FakeNode
         while len(node.streams):
             await asyncio.sleep(0.001)
     assert node.watches.synced == 0
+
+
+async def observer(port, node):
+    """Return a WebSocket that observes an election, and has read its first leader."""
+    await node.propose(LeaseGrantRequest(60, 1))
+    await post(port, "/v3/election/campaign", {"name": b64("E"), "lease": "1", "value": b64("one")})
+    socket = await Socket.open(port, "/v3/election/observe")
+    socket.send(json.dumps({"name": b64("E")}).encode(), TEXT)
+    await socket.text()
+    return socket
+
+
+@pytest.mark.parametrize("later", [b"", b'{"name": "Rg=="}'])
+async def test_an_observer_gets_pongs_and_its_later_messages_are_ignored(port, node, later):
+    socket = await observer(port, node)
+    socket.send(later, TEXT)
+    for _ in range(2):
+        socket.send(b"there?", PING)
+        assert await socket.receive() == (PONG, b"there?")
+    await post(port, "/v3/election/campaign", {"name": b64("E"), "lease": "1", "value": b64("two")})
+    assert json.loads(await socket.text())["result"]["kv"]["value"] == b64("two")
+    socket.abort()
+
+
+async def test_a_malformed_later_message_does_not_end_an_observer(port, node):
+    socket = await observer(port, node)
+    socket.send(b"hello", TEXT)
+    await post(port, "/v3/election/campaign", {"name": b64("E"), "lease": "1", "value": b64("two")})
+    assert json.loads(await socket.text())["result"]["kv"]["value"] == b64("two")
+    socket.abort()
+
+
+async def test_an_observer_that_closes_its_websocket_ends_its_call(port, node):
+    socket = await observer(port, node)
+    socket.send((1000).to_bytes(2, "big"), CLOSE)
+    assert (await socket.receive())[0] == CLOSE
+    await until(lambda: not len(node.streams))
+    assert node.watches.synced == 0
+    socket.abort()
 
 
 async def test_leases_are_kept_alive_over_a_websocket(port: int, node: FakeNode) -> None:
