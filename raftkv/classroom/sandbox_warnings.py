@@ -46,6 +46,9 @@ _REFUSED_CODE_IDS = {id(one.__code__) for one in _REFUSED if isinstance(one, Fun
 _REFUSED_BUILTIN_NAMES = {"today", "strftime", "start_new_thread", "start_joinable_thread"}
 """The methods of dates that call the module ``time`` from C, and the functions that start a thread."""
 
+_REPLACED_LOGGING_METHODS = ("Logger._log", "FileHandler.__init__", "FileHandler._open")
+"""The methods that create a log record or open a log file. In the sandbox, they do neither."""
+
 
 class SandboxWarnings:
     """Context manager that observes an answer's imports, and in ``load`` its calls at module level."""
@@ -158,7 +161,9 @@ def _is_refused(function: BuiltinFunctionType) -> bool:
 def _is_exempt(frame: FrameType) -> bool:
     """Return whether a frame's calls do not happen in the sandbox.
 
-    It has no timer that reads the clock, has loaded its modules, and disables log records and source lines.
+    It has no timer that reads the clock, has loaded its modules, and disables logs and source lines.
     """
     package = str(frame.f_globals.get("__name__")).partition(".")[0]
-    return package in ("raftkv", "importlib", "linecache") or frame.f_code.co_qualname == "Logger._log"
+    if package == "logging":
+        return frame.f_code.co_qualname in _REPLACED_LOGGING_METHODS
+    return package in ("raftkv", "importlib", "linecache")

@@ -10,12 +10,14 @@ clock. They terminate the process, either through an audit hook or because the f
 
 import _thread
 import linecache
+import logging
 import os
 import random
 import re
 import sys
 import time
 from collections.abc import Callable, Iterable
+from io import BytesIO, TextIOWrapper
 from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType
 from typing import Any, NoReturn
 
@@ -48,8 +50,8 @@ ALLOWED = frozenset(
 SETTABLE = frozenset(("__bases__", "__defaults__", "__doc__", "__module__", "__name__", "__qualname__"))
 """Attributes that dataclasses and named tuples set, and whose assignment Python reports to audit hooks."""
 
-HARMLESS = frozenset(("fspath",))
-"""Functions that are not replaced, because raising an exception or formatting a path needs them."""
+HARMLESS = frozenset(("fspath", "get_ident"))
+"""Functions that are not replaced, because formatting a path or a dataclass needs them."""
 
 MODULE_FACTORIES = ("create_builtin", "create_dynamic")
 """Functions that would recreate a module with its original functions, and that raise no audit event."""
@@ -63,11 +65,40 @@ attempt fails without terminating the process."""
 Stop = Callable[[str], NoReturn]
 
 
+class _NullFile(BytesIO):
+    """Binary file that discards what is written to it."""
+
+    name = os.devnull
+
+    def write(self, data: Any) -> int:
+        return len(data)
+
+
+class _NullFileHandler(logging.FileHandler):
+    """Replacement for ``logging.FileHandler`` that never opens its file."""
+
+    def __init__(self, filename: Any, *arguments: Any, **options: Any) -> None:
+        super().__init__(os.devnull, *arguments, **options)  # a relative name would need ``os.getcwd``
+        self.baseFilename = os.fspath(filename)
+
+    def _open(self) -> Any:
+        return _NullFile() if "b" in self.mode else TextIOWrapper(_NullFile(), "utf-8", "replace")
+
+
+def _discard_logs() -> None:
+    """Let a submission use ``logging`` without opening a file, or reading the clock for a record."""
+    logging.disable()
+    # The submission's own call of ``logging.disable`` may enable some levels again.
+    logging.Logger._log = lambda *arguments, **options: None  # type: ignore[method-assign]  # noqa: SLF001
+    logging.FileHandler = _NullFileHandler  # type: ignore[misc]
+
+
 def lock(stop: Stop) -> None:
     """Lock down this process permanently. ``stop`` gets each forbidden action and must exit."""
     limits.give_up_root()
     linecache.updatecache = lambda filename, module_globals=None: []  # tracebacks must not open source files
     linecache.checkcache = lambda filename=None: None
+    _discard_logs()
     # Many of these functions raise no audit event, so ``_disarm`` replaces them with a call of ``stop``.
     for module in (os, sys.modules["posix"], time, _thread):
         _disarm(module, _functions(module), stop)

@@ -19,7 +19,6 @@ The grader trusts nothing that this process sends. Its correctness matters only 
 """
 
 import importlib
-import logging
 import os
 import sys
 import traceback
@@ -275,7 +274,6 @@ def main() -> None:
     for old_path, path in MOVED.items():
         if path in sys.modules:  # only an alias for a loaded module; the lock-down would block it
             importlib.import_module(old_path)
-    logging.disable()  # creating a log record reads the clock, and the output is discarded anyway
     lock(pipe.stop)
     # Confirm the lock-down. Only then does the supervisor send the submission.
     pipe.send(framed(("ok", None)))

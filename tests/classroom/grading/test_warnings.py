@@ -2,6 +2,7 @@
 
 import builtins
 import json
+import logging
 import re
 import sys
 from html import escape
@@ -16,6 +17,7 @@ from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading import autograder
 from raftkv.classroom.grading.formats import TO_REPRODUCE
 from raftkv.classroom.grading.judge import grade, stop_warnings
+from raftkv.classroom.grading.sandbox import MEMORY_BYTES
 from raftkv.classroom.sandbox_warnings import SandboxWarnings
 from raftkv.classroom.verdict import check_source
 from raftkv.cli.main import main
@@ -34,11 +36,33 @@ logging.Logger("mine").warning("loaded")
 @dataclasses.dataclass(frozen=True)
 class Vote:
     term: int = 0
+@dataclasses.dataclass(slots=True)
+class Tally:
+    votes: list
+tally = Tally([Vote()])
+tally.votes.append(tally)
+assert repr(tally) == f"{tally}" == "Tally(votes=[Vote(term=0), ...])" and pprint.pformat(tally, width=9)
 def unused():
     import unittest
 if typing.TYPE_CHECKING or __name__ == "__main__":
     import doctest
     time.time()
+"""
+
+LOG_FILES = """\
+from logging import FileHandler
+logging.basicConfig(filename="all.log", filemode="w", format="%(asctime)s %(message)s", force=True)
+class Mine(FileHandler):
+    def __init__(self):
+        super().__init__(pathlib.Path("mine.log"), "w", "latin-1", delay=True, errors="ignore")
+logger, handler = logging.Logger("mine"), FileHandler(filename="debug.log")
+logger.addHandler(Mine())
+logging.disable(logging.DEBUG)
+logger.error("loaded")
+logging.disable(logging.NOTSET)
+assert isinstance(logging.root.handlers[0], FileHandler) and handler.baseFilename.endswith("debug.log")
+print("a line", file=handler.stream, flush=True)
+for one in (handler, *logger.handlers, logging.root.handlers.pop()): one.close()
 """
 
 REFUSED = {
@@ -56,7 +80,10 @@ REFUSED = {
     "os.path.abspath(__file__)": "abspath()",
     "pathlib.Path(__file__).resolve()": "resolve()",
     "open('notes.txt', 'wb').close()": "open()",
-    "logging.FileHandler('debug.log').close()": "FileHandler()",
+    "logging.FileHandler(os.path.abspath('debug.log')).close()": "abspath()",
+    "logging.FileHandler('debug.log').close(); open('debug.log').close()": "open()",
+    "type('Own', (logging.FileHandler,), {'_open': lambda _: open('a.log', 'wb')})('a').close()": "open()",
+    "from logging.handlers import RotatingFileHandler as Log; Log('a.log').close()": "of logging.handlers",
 }
 
 
@@ -75,6 +102,22 @@ def warnings_for(source):
 
 def test_harmless_lines_get_no_warning():
     assert warnings_for(quiz(HARMLESS)) == []
+
+
+def test_log_files_get_no_warning(monkeypatch):
+    monkeypatch.setattr(logging.root, "handlers", [])
+    assert warnings_for(quiz(LOG_FILES)) == []
+
+
+def test_a_thread_gets_a_warning():
+    (warning,) = warnings_for(quiz("thread = threading.Thread(); thread.start(); thread.join()"))
+    assert "the call of start()" in warning
+
+
+def test_a_module_is_not_allowed_because_its_name_begins_another():
+    assert "codecs" in ALLOWED_MODULES
+    (warning,) = warnings_for(quiz("import code"))
+    assert "the import of code " in warning
 
 
 @pytest.mark.parametrize("line", REFUSED)
@@ -127,6 +170,16 @@ def test_the_sandbox_stops_exactly_the_answers_that_got_a_warning(tmp_path):
     for line, warning in zip(REFUSED, stop_warnings(refused), strict=True):
         assert "line 2." in warning
         assert ("action: import " in warning) == (not REFUSED[line].endswith("()"))
+
+
+@pytest.mark.slow
+def test_the_sandbox_discards_a_log_file(tmp_path):
+    log = tmp_path / "debug.log"
+    more_than_the_memory = f"for _ in range({MEMORY_BYTES >> 20}): stream.write('x' * (1 << 20))"
+    lines = f"{LOG_FILES}stream = FileHandler({str(log)!r}).stream\n{more_than_the_memory}"
+    (result,) = grade(hand_in(tmp_path, {"anna": quiz(lines)}, "ex00_tape.py"), [0], "salt", 1)
+    assert result.is_right, result.why
+    assert not log.exists()
 
 
 @pytest.mark.slow
