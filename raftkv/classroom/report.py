@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 from hashlib import sha256
 
+from raftkv.classroom.card import Card
+from raftkv.classroom.claims import WRITTEN
 from raftkv.classroom.exercise import Effort, Lesson
 from raftkv.classroom.isolate import verdict
 from raftkv.classroom.workspace import Workspace
@@ -11,6 +13,7 @@ HEAD = """\
 # Exercises
 
 Each answer was checked when this report was written. `raftkv grade` checks the files independently.
+The state is "right", "unfinished", or the name of a property that the answer violates.
 
 | exercise | state | checks | hints | solution | file |
 |---|---|---|---|---|---|
@@ -27,10 +30,16 @@ def _row(workspace: Workspace, lesson: Lesson) -> str:
     card = verdict(file, lesson, Effort())
     cells = (
         f"{lesson.number}. {lesson.exercise.title}",
-        "right" if card is None else card.claim.name,
+        _state(card),
         workspace.noted(lesson, "checks"),
         workspace.noted(lesson, "hints"),
         "read" if workspace.noted(lesson, "solution") else "",
         f"{file.name}, SHA-256 {sha256(file.read_bytes()).hexdigest()[:16]}",
     )
     return f"| {' | '.join(map(str, cells))} |\n"
+
+
+def _state(card: Card | None) -> str:
+    if card is None:
+        return "right"
+    return "unfinished" if card.claim == WRITTEN else card.claim.name

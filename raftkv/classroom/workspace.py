@@ -38,6 +38,7 @@ class Workspace:
             )
         stub = lesson.stub.read_text(encoding="utf-8")
         file.write_text(stub.replace("``raftkv learn", f"``{command_hint('learn')}"), encoding="utf-8")
+        self.outdate_pass(lesson)
         return file
 
     def reset(self, lesson: Lesson) -> Path:
@@ -67,6 +68,11 @@ class Workspace:
             json.dumps(progress, indent=2, sort_keys=True) + "\n", encoding="utf-8"
         )
 
+    def outdate_pass(self, lesson: Lesson) -> None:
+        """Record that an earlier pass does not hold for the current answer. It still unlocks the solution."""
+        if self.noted(lesson, "passed"):
+            self.note(lesson, outdated=True)
+
     def noted(self, lesson: Lesson, field: str) -> int:
         """Return a numeric field of an exercise from ``learn.json``, or 0 if it is not set."""
         return int(self._read().get(lesson.name, {}).get(field, 0))
@@ -77,7 +83,7 @@ class Workspace:
 
     def state(self, lesson: Lesson) -> str:
         """Return the progress of an exercise: "passed", "begun" or ""."""
-        if self.noted(lesson, "passed"):
+        if self.noted(lesson, "passed") and not self.noted(lesson, "outdated"):
             return "passed"
         return "begun" if self.file(lesson).exists() else ""
 

@@ -48,6 +48,38 @@ def test_start_check_solution_and_reset(workspace: Path, capsys: pytest.CaptureF
     assert main(["learn", "check", "2"]) == 1
 
 
+@pytest.mark.parametrize("change", ["wrong", "reset", "delete and start"])
+def test_a_pass_is_listed_only_while_it_holds_but_keeps_the_solution_unlocked(change, workspace, capsys):
+    def state():
+        capsys.readouterr()
+        assert main(["learn", "list"]) == 0
+        return capsys.readouterr().out.splitlines()[1].split()[-1]
+
+    file, right = workspace / "ex00_tape.py", lessons()[0].answer
+    file.write_text(right, encoding="utf-8")
+    (workspace / "learn.json").write_text('{"ex00_tape": {"checks": 1, "passed": true}}')
+    assert state() == "passed"
+    if change == "wrong":
+        file.write_text(right.replace('"n2"', '"n1"'), encoding="utf-8")
+        assert main(["learn", "check", "0"]) == 1
+    elif change == "reset":
+        assert main(["learn", "reset", "0"]) == 0
+    else:
+        file.unlink()
+        assert main(["learn", "start", "0"]) == 0
+    assert state() == "begun"
+    assert main(["learn", "solution", "0"]) == 0
+    file.write_text(right, encoding="utf-8")
+    assert main(["learn", "check", "0"]) == 0
+    assert state() == "passed"
+
+
+def test_learn_report_calls_a_stub_unfinished(workspace):
+    assert main(["learn", "start", "0"]) == main(["learn", "report"]) == 0
+    row = (workspace / "learn-report.md").read_text(encoding="utf-8").splitlines()[-1]
+    assert row.split(" | ")[1] == "unfinished"
+
+
 def test_every_answer_survives_any_number_of_resets(workspace, capsys):
     main(["learn", "start", "2"])
     (workspace / "ex02_vote.py.old.bak").touch()

@@ -103,13 +103,14 @@ def _check(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> in
     card, warnings = check(file, lesson, effort)
     desk.note(lesson, checks=desk.noted(lesson, "checks") + 1)
     if card is None:
-        desk.note(lesson, passed=True)
+        desk.note(lesson, passed=True, outdated=False)
         print_verdict("\n  ".join(_success_lines(lesson, file, effort)))
         for warning in warnings:
             print_stderr(f"warning: {warning}")
         if warnings:
             print_stderr(f"  see what grading allows: {command_hint('learn why pure')}")
         return Exit.OK
+    desk.outdate_pass(lesson)
     why, hint = command_hint(f"learn why {card.claim.name}"), command_hint(f"learn hint {lesson.number}")
     has_place_to_stop = bool(card.state) or len(card.steps) > 1
     if card.claim == NO_BREAKPOINT and has_place_to_stop and lesson.exercise.debug is not None:
