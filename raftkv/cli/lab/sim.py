@@ -3,11 +3,12 @@
 import argparse
 import json
 import random
+import re
 import sys
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import Executor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import asdict
 from functools import partial
 from itertools import count
@@ -16,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from raftkv.cli.args import parse_seconds
+from raftkv.cli.encoding import escape_controls
 from raftkv.cli.exits import Exit
 from raftkv.cli.lab.sim_summary import print_plan, print_summary, summary_of
 from raftkv.cli.output import print_stderr
@@ -23,7 +25,7 @@ from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cores.loader import core_named
-from raftkv.lab.rafttest.schedule_file import format_schedule, is_schedule_file, read_schedule
+from raftkv.lab.rafttest.schedule_file import MAX_BYTES, format_schedule, is_schedule_file, read_schedule
 from raftkv.lab.sim.report.headline import headline, one_line
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Scenario
@@ -33,6 +35,7 @@ from raftkv.lab.sim.search.aims import AIMED_PER_ROUND, ROUND_SEEDS, Seeds
 from raftkv.lab.sim.search.campaign import Job, Totals, local_executor, run_seeds
 from raftkv.lab.sim.search.tiers import DEFAULT, DEFAULT_SEED_COUNT, Tier
 from raftkv.platform import console
+from raftkv.text.files import decode
 
 MAX_DETAIL_CHARS = 600
 """A failure's detail is truncated to this many characters."""
@@ -43,6 +46,9 @@ DEFAULT_SEEDS = (0, 100)
 
 REPORT_SECONDS = 10.0
 """Seconds between two progress lines when stderr is not a terminal."""
+
+ORIGIN_FLAG = re.compile(r"""\s(--core|--mutant)[\s=]+((?:'[^']*'|"[^"]*"|[^\s'"])+)""")
+"""A flag that selects the code to run, and its quoted value, in the ``# from`` comment of a shrunk script."""
 
 
 def run(action: str, arguments: argparse.Namespace) -> int:
@@ -204,6 +210,7 @@ def _replay(arguments: argparse.Namespace) -> int:
     if arguments.record is not None:
         return _replay_record(arguments)
     job = _job(arguments)
+    _warn_of_other_origin(arguments.target, job)
     with _naming_file(arguments.target):
         if _is_core_only(arguments.target, job):
             return _replay_schedule(arguments, job)
@@ -314,6 +321,7 @@ def _shrink(arguments: argparse.Namespace) -> int:
     from raftkv.lab.sim.search.shrink import Limits, NothingToShrink, Shrunk, script_of, shrink
 
     job = _job(arguments)
+    _warn_of_other_origin(arguments.target, job)
     limits = Limits(arguments.runs, parse_seconds(arguments.time))
     named = "seed " * arguments.target.isdecimal() + arguments.target
     origin = " ".join([named, *map(console.quote, job.options())])
@@ -370,6 +378,32 @@ def _job(arguments: argparse.Namespace) -> Job:
     job.plan(0)
     core_named(job.core)
     return job
+
+
+def _warn_of_other_origin(target: str, job: Job) -> None:
+    """Warn if a script runs without the core or mutant that it was shrunk with. Neither is loaded."""
+    if job.core or target.isdecimal():
+        return
+    missing = [(flag, value) for flag, value in _origin_flags(Path(target)) if flag not in job.options()]
+    if missing:
+        origin = "another core" if "--core" in dict(missing) else "a mutant"
+        flags = " ".join(map(console.join, missing))
+        warning = (
+            f"warning: {target} came from {origin}, which this run does not use; to use it, add: {flags}"
+        )
+        print_stderr(escape_controls(warning))
+
+
+def _origin_flags(script: Path) -> list[tuple[str, str]]:
+    """Return each ``ORIGIN_FLAG`` of a script with its value. A file that cannot be read has none."""
+    with suppress(OSError, ValueError):
+        if script.is_file():  # a pipe can be read only once
+            with script.open("rb") as file:
+                lines = decode(file.read(MAX_BYTES)).splitlines()
+            for line in lines:
+                if re.match(r"\s*#\s*from\s", line) and (found := ORIGIN_FLAG.findall(line)):
+                    return [(flag, console.split(value)[0]) for flag, value in found]
+    return []
 
 
 def _is_core_only(target: str, job: Job) -> bool:

@@ -97,7 +97,39 @@ def test_failing_seed_ends_the_campaign_and_suggested_commands_work(
     assert main(["sim", "replay", script, "--core", BROKEN]) == 1
     assert f"  check: {CHECK}, at " in capsys.readouterr().out
     assert main(["sim", "replay", script]) == 0
-    assert "passed: digest " in capsys.readouterr().out
+    output, errors = capsys.readouterr()
+    assert "passed: digest " in output and errors.endswith(f"add: --core {BROKEN}\n")
+
+
+SCHEDULE = "# raftkv schedule 1\n{}\ncluster 1 chance 0\n"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+@pytest.mark.parametrize(
+    ("comment", "given", "advised"),
+    [
+        ("# from seed 0 --nodes 3 --core absent.py:Mine", [], "--core absent.py:Mine"),
+        ("# from Anna's.txt --core 'my $(x) core.py:Mine' (Bert's)", [], "--core 'my $(x) core.py:Mine'"),
+        ("# from seed 0 --core \x1b.py:Mine", [], r"--core '\x1b.py:Mine'"),
+        ("# from seed 0 --mutant B1", [], "--mutant B1"),
+        ("# from seed 0 --core absent.py:Mine --mutant B1", ["--mutant", "B1"], "--core absent.py:Mine"),
+        ("# from seed 0 --core absent.py:Mine", ["--core", "raftkv.raft.core:Raft"], ""),
+        ("# from seed 0 --profile calm", [], ""),
+        ("# try it with --core absent.py:Mine", [], ""),
+    ],
+)
+def test_replay_gives_the_flag_that_a_script_was_shrunk_with(comment, given, advised, encoding, capsys):
+    Path("bug.txt").write_text(SCHEDULE.format(comment), encoding=encoding, newline="\r\n")
+    assert main(["sim", "replay", "bug.txt", "--json", *given]) == 0
+    output, errors = capsys.readouterr()
+    assert json.loads(output)["verdict"] == "pass"
+    assert errors.rpartition("add: ")[2].strip() == advised
+
+
+def test_shrink_gives_that_flag_too(capsys):
+    Path("bug.txt").write_text(SCHEDULE.format("# from seed 0 --core absent.py:Mine"))
+    assert main(["sim", "shrink", "bug.txt"]) != 0
+    assert "add: --core absent.py:Mine\n" in capsys.readouterr().err
 
 
 def test_json_has_one_object_per_seed_and_the_summary_last(capsys: pytest.CaptureFixture[str]) -> None:
