@@ -16,7 +16,7 @@ from raftkv.cli.connection import (
     local_layout,
 )
 from raftkv.cli.exits import Exit, exit_for
-from raftkv.cli.parser import cluster_flags
+from raftkv.cli.parser import build_parser, cluster_flags
 from raftkv.errors import RaftKvError
 from raftkv.platform.console import quote
 
@@ -147,7 +147,8 @@ def options_for_hint(
     needs_endpoints = "--endpoints" in flags and "--endpoints" not in words
     given = given_endpoints(arguments) if is_client and needs_endpoints else []
     urls = [one for one in given if not is_member_name(one)]
-    options = {}
+    is_up = hasattr(arguments, "core_on")
+    options = _up_options(arguments, words) if is_up and [*words[:3]] == ["up", "--ports", "auto"] else {}
     if urls and (arguments.endpoint or deletes):
         options["--endpoints"] = ",".join(re.sub("[^/]*@", "", one) for one in given)  # without USER:PASSWORD
     if not urls or urls != given:
@@ -156,6 +157,26 @@ def options_for_hint(
     if options and "--user" in flags and (user := (arguments.user or "").partition(":")[0]):
         options["--user"] = user
     return options | _tls_options(arguments) if is_client and "--endpoints" in flags else options
+
+
+def _up_options(arguments: argparse.Namespace, words: Sequence[str]) -> dict[str, str]:
+    """Return the options of a failed ``up``, for the suggested ``words`` that repeat it on free ports."""
+    parser = build_parser("up")
+    defaults = parser.parse_args(["up"])
+    # ``--data`` has its own rule, only a new cluster takes a backup, and another core has its own members.
+    left_out = ("data", "restore", "core_on") if "--core" in words else ("data", "restore")
+    options = {}
+    for action in parser.subcommands()["up"].arguments():
+        value, flag = getattr(arguments, action.dest), action.option_strings[0]
+        if action.dest in left_out or value == getattr(defaults, action.dest):
+            continue
+        if isinstance(value, bool):
+            options[flag if value else f"--no-{flag.removeprefix('--')}"] = ""
+        elif value == "":
+            options[f"{flag}="] = ""
+        else:
+            options[flag] = str(value)
+    return options
 
 
 def _deletes(arguments: argparse.Namespace, words: Sequence[str]) -> bool:

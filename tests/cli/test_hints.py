@@ -2,6 +2,7 @@
 
 import os
 import shlex
+import socket
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -14,8 +15,9 @@ from raftkv.cli.parser import ALIASES, build_parser, cluster_flags, walk
 from raftkv.errors import RaftKvError
 from raftkv.lab.cluster import advice, free_ports, layout
 from raftkv.lab.cluster.errors import command_hint
+from raftkv.lab.cluster.kube import ApiServer
 from raftkv.platform.console import hint_options
-from tests.cli.command import Here, environment, follow, must
+from tests.cli.command import Here, environment, follow, must, ports_text
 
 FULL = {"code": 8, "message": "etcdserver: mvcc: database space exceeded"}
 
@@ -174,3 +176,45 @@ def test_advice_of_make_mirror_is_for_a_source_that_fails_after_the_copy(here, j
     source = json_member({"header": {"revision": "2"}, "kvs": [{"key": "YQ=="}]}).url
     destination = json_member({"header": {"revision": "2"}}).url
     assert here("make-mirror", destination, "--endpoints", source).stderr.endswith(f"--endpoints {source}\n")
+
+
+@pytest.fixture
+def busy_ports():
+    """A value of ``--ports`` for one member, whose client port is taken."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        yield ports_text([server.getsockname()[1], *free_ports(1)])
+
+
+@pytest.mark.parametrize(
+    "flags",
+    [
+        "",
+        "--core raftkv.raft.core:Raft --core-on n1 --tls --chaos --tmp",
+        "--core '' --no-chaos --snapshot-count 50 --election-timeout 2000 --cors '' --host-whitelist a,b",
+    ],
+)
+def test_advice_for_busy_ports_repeats_every_flag(flags, here, parser, busy_ports):
+    typed = ["up", "--data", "my third", *shlex.split(flags)]
+    advised = shlex.split(here(*typed, "--ports", busy_ports).stderr.rpartition(": raftkv ")[2])
+    assert parser.parse_args(advised) == parser.parse_args([*typed, "--ports", "auto", "-n", "1"])
+
+
+@pytest.mark.parametrize(
+    ("typed", "hints", "expected"),
+    [
+        ("up", "up --ports auto", "up --ports auto"),
+        ("up --json --chaos", "down; up --ports auto", "down; up --ports auto --json --chaos"),
+        ("up --restore b", "up --ports auto", "up --ports auto"),
+        ("up --core a:B --core-on n1 --tls", "up --ports auto --core ''", "up --ports auto --core '' --tls"),
+        ("up --chaos", "up", "up"),
+        ("doctor --json", "up --ports auto", "up --ports auto"),
+    ],
+)
+def test_only_a_second_try_on_free_ports_gets_the_flags_of_up(typed, hints, expected, suggest):
+    assert suggest(typed, hints) == expected
+
+
+def test_kube_up_does_not_advise_a_cluster_without_an_api_server(here, busy_ports, monkeypatch):
+    monkeypatch.setattr(ApiServer, "plan", lambda *arguments: None)
+    refusal = here("kube", "up", "--data", "my third", "--ports", busy_ports).stderr
+    assert refusal.endswith("free ports: repeat your command with --ports auto\n")

@@ -12,13 +12,24 @@ from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_json, print_stderr
 from raftkv.cli.progress import StatusLine
 from raftkv.lab.cluster import ClusterRunning, LocalCluster, WrongArguments
-from raftkv.lab.cluster.errors import command_hints
+from raftkv.lab.cluster.errors import PortsInUse, command_hint, command_hints
 from raftkv.lab.cluster.kube import ApiServer, find_program
 from raftkv.platform import console
 
 
 def up(arguments: argparse.Namespace) -> int:
     """Run ``raftkv kube up``. Only the ``export`` line goes to stdout, so a shell can evaluate the output."""
+    try:
+        return _up(arguments)
+    except PortsInUse as error:
+        only_members = command_hint("up --ports auto")  # it would start no API server
+        if not str(error).endswith(only_members):
+            raise
+        message = str(error).removesuffix(only_members)
+        raise PortsInUse(f"{message}repeat your command with --ports auto") from None
+
+
+def _up(arguments: argparse.Namespace) -> int:
     root, ports, port = cluster_directory(arguments), requested_ports(arguments), arguments.secure_port
     if port is not None and not 0 < port < 65536:
         raise WrongArguments(f"--secure-port {port}: expected a number from 1 to 65535")

@@ -81,7 +81,8 @@ def report(arguments: argparse.Namespace, text: str, **fields: object) -> int:
 def _up(root: Path, arguments: argparse.Namespace) -> int:
     warn_of_variables()
     ports = requested_ports(arguments)
-    size = arguments.size if arguments.size is not None or not ports else len(ports) // 2
+    if ports and arguments.size is None:
+        arguments.size = len(ports) // 2  # so that advice to take other ports keeps the size
     core = None if arguments.core is None else _core(arguments.core)
     if arguments.core_on and not core:
         raise ConfigError(
@@ -89,7 +90,7 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
         )
     cluster = LocalCluster.open_or_create(
         root,
-        size,
+        arguments.size,
         ports,
         say=print_stderr,
         note=StatusLine(),
