@@ -1,6 +1,7 @@
 """Output formats for grades. They contain no times, paths or random order: equal grades give equal bytes."""
 
 import json
+import re
 from collections.abc import Callable, Sequence
 from itertools import groupby
 from typing import Any
@@ -11,7 +12,7 @@ from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.class_page import class_page, projector_page
 from raftkv.classroom.grading.judge import Grade
 from raftkv.classroom.grading.review import printable, review
-from raftkv.classroom.grading.spreadsheet import write_csv
+from raftkv.classroom.grading.spreadsheet import SEPARATORS, write_csv
 
 TO_REPRODUCE = "To reproduce it: "
 
@@ -132,6 +133,12 @@ def table(grades: Sequence[Grade], *, single: bool) -> str:
         points = [grade.points for grade in own]
         rows.append([*(who[column] for column in columns), *points, sum(points)])
     return write_csv(rows)
+
+
+def is_table_header(line: str) -> bool:
+    """Return whether a line is the header of a ``table``, with any separator and quotes of a spreadsheet."""
+    cells = [cell.strip(' "') for cell in re.split(f"[{SEPARATORS}]", line)]
+    return re.fullmatch(r"student,name,(twist,)?(exercise \d+,)+points", ",".join(cells)) is not None
 
 
 def html(grades: Sequence[Grade], *, single: bool, warnings: Sequence[str] = ()) -> str:

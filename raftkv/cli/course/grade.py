@@ -6,10 +6,11 @@ import sys
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from io import TextIOWrapper
+from itertools import count
 from pathlib import Path
 
 from raftkv.classroom.exercise import lessons
-from raftkv.classroom.grading.formats import FILES, FORMATS, by_student, html
+from raftkv.classroom.grading.formats import FILES, FORMATS, by_student, html, is_table_header
 from raftkv.classroom.grading.gradebooks import SYSTEMS, Gradebook, Target
 from raftkv.classroom.grading.judge import Grade, can_be_graded, grade, points_of, stop_warnings
 from raftkv.classroom.grading.review import printable
@@ -26,6 +27,7 @@ from raftkv.cli.output import print_stderr
 from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
 from raftkv.platform import require_unix
+from raftkv.text.files import LineReader, TextError
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -154,9 +156,37 @@ def _write_all(directory: Path, texts: Mapping[str, str]) -> None:
     try:
         directory.mkdir(parents=True, exist_ok=True)
         for name, text in texts.items():
-            _result_file(directory, name).write_text(text, encoding="utf-8")
+            file = _result_file(directory, name)
+            if name == "csv" and _is_foreign_table(file) and not _move_aside(file):
+                continue
+            file.write_text(text, encoding="utf-8")
     except OSError as error:
         raise ConfigError(f"cannot write to {directory}: {error.strerror}") from None
+
+
+def _is_foreign_table(file: Path) -> bool:
+    """Return whether a file exists, and is neither blank nor known by its header as a result of ``grade``."""
+    if not file.is_file():
+        return False
+    try:
+        with file.open("rb") as stream:
+            header = next(filter(str.strip, LineReader(stream)), "")
+    except (OSError, TextError):
+        return True
+    return bool(header) and not is_table_header(header)
+
+
+def _move_aside(file: Path) -> bool:
+    """Give a teacher's own file an unused name, with a warning. Return whether that was possible."""
+    names = (file.with_stem(f"{file.stem}-kept-{number}") for number in count(1))
+    kept = next(name for name in names if not os.path.lexists(name))
+    try:
+        file.rename(kept)
+    except OSError as error:
+        _warn([f"{file} is not a result of grade and cannot be renamed ({error.strerror}); it is unchanged"])
+        return False
+    _warn([f"{file} was not a result of grade, so it is kept as {kept}"])
+    return True
 
 
 def _exercises(wanted: list[int], students: list[Student]) -> list[int]:

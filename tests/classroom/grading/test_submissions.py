@@ -6,6 +6,8 @@ import subprocess
 import sys
 from contextlib import chdir
 from io import BytesIO, StringIO, TextIOWrapper
+from pathlib import Path
+from unittest.mock import patch
 from zipfile import ZIP_BZIP2, ZIP_DEFLATED, ZipFile
 
 import pytest
@@ -360,6 +362,47 @@ def test_the_roster_is_never_overwritten(name, flags, code, graded, tmp_path):
         _, errors = graded(ANNA, None, "--roster", name, *flags.split(), code=code)
     assert ("would overwrite the roster" in errors) == bool(code)
     assert (tmp_path / name).read_bytes() == CANVAS.encode()
+
+
+@pytest.mark.parametrize(
+    ("content", "is_foreign"),
+    [
+        (b"student,name,midterm\nanna,Anna,87\n", True),
+        (b"student,name,exercise 2,points,midterm\n", True),
+        (b"student,name,points\n", True),
+        (b"\n\nmarks\n", True),
+        (b"PK\x03\x04\0\x81", True),
+        (b"", False),
+        (b"\xef\xbb\xbf\r\n", False),
+        (b"student,name,twist,exercise 2,exercise 14,points\nanna,J\xf6,,2,0,2\n", False),
+        ('"student";"name";"exercise 2";"points"\r\n'.encode("utf-16"), False),
+    ],
+)
+def test_only_a_foreign_table_is_kept(content, is_foreign, graded, tmp_path):
+    table, earlier = tmp_path / "grades.csv", tmp_path / "grades-kept-1.csv"
+    table.write_bytes(content)
+    earlier.write_bytes(b"earlier")
+    rows, warnings = graded(ANNA, None, "--into", str(tmp_path))
+    assert list(csv.reader(table.read_text(encoding="utf-8").splitlines())) == rows
+    kept = [file.read_bytes() for file in sorted(tmp_path.glob("grades-kept-*"))]
+    assert kept == ([b"earlier", content] if is_foreign else [b"earlier"])
+    assert "grades-kept-2.csv" in warnings if is_foreign else not warnings
+
+
+def test_a_link_to_a_foreign_table_is_not_written_through(graded, tmp_path):
+    (tmp_path / "marks.csv").write_text("midterm")
+    (tmp_path / "grades.csv").symlink_to("marks.csv")
+    assert "grades-kept-1.csv" in graded(ANNA, None, "--into", str(tmp_path))[1]
+    assert graded(ANNA, None, "--into", str(tmp_path))[1] == ""
+    assert (tmp_path / "marks.csv").read_text() == (tmp_path / "grades-kept-1.csv").read_text() == "midterm"
+
+
+def test_a_foreign_table_that_cannot_be_renamed_is_unchanged(graded, tmp_path):
+    (tmp_path / "grades.csv").write_text("midterm")
+    with patch.object(Path, "rename", side_effect=PermissionError(13, "Permission denied")):
+        _, warnings = graded(ANNA, None, "--into", str(tmp_path))
+    assert "Permission denied" in warnings and (tmp_path / "class.html").exists()
+    assert (tmp_path / "grades.csv").read_text() == "midterm"
 
 
 def test_an_undecided_student_is_left_out_of_the_gradebook_with_a_warning(graded, tmp_path):
