@@ -73,6 +73,10 @@ class _NullFile(BytesIO):
     def write(self, data: Any) -> int:
         return len(data)
 
+    def fileno(self) -> int:
+        """Return an invalid descriptor. Raising would fail an answer that ``learn check`` accepts."""
+        return -1
+
 
 class _NullFileHandler(logging.FileHandler):
     """Replacement for ``logging.FileHandler`` that never opens its file."""

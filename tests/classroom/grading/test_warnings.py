@@ -62,6 +62,7 @@ logger.error("loaded")
 logging.disable(logging.NOTSET)
 assert isinstance(logging.root.handlers[0], FileHandler) and handler.baseFilename.endswith("debug.log")
 print("a line", file=handler.stream, flush=True)
+handler.stream.fileno()
 for one in (handler, *logger.handlers, logging.root.handlers.pop()): one.close()
 """
 
