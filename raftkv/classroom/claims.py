@@ -88,7 +88,8 @@ CLAIMS = {
 
 SANDBOX_RULES = (
     "Grading runs the whole file in a sandbox. It refuses files, threads, and the functions of os, time and\n"
-    "random, also at module level. An answer may import its exercise's package, and these modules:\n"
+    "random, also at module level. A logging.FileHandler is allowed, and its log is discarded.\n"
+    "An answer may import its exercise's package, and these modules:\n"
     + textwrap.fill(", ".join(ALLOWED_MODULES), width=100)
 )
 

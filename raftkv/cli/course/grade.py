@@ -180,12 +180,13 @@ def _move_aside(file: Path) -> bool:
     """Give a teacher's own file an unused name, with a warning. Return whether that was possible."""
     names = (file.with_stem(f"{file.stem}-kept-{number}") for number in count(1))
     kept = next(name for name in names if not os.path.lexists(name))
+    problem = f"{file} does not have the header that grade writes"
     try:
         file.rename(kept)
     except OSError as error:
-        _warn([f"{file} is not a result of grade and cannot be renamed ({error.strerror}); it is unchanged"])
+        _warn([f"{problem}, and cannot be renamed ({error.strerror}); it is unchanged"])
         return False
-    _warn([f"{file} was not a result of grade, so it is kept as {kept}"])
+    _warn([f"{problem}, so it is kept as {kept}"])
     return True
 
 
