@@ -209,7 +209,7 @@ def endings_of(call):
     endings = [without_waiting, close, reset]
     if call.startswith(("gRPC", "HTTP/2")) and call != "HTTP/2 preface":
         endings += [cancel, violate_protocol]
-    if call in ("WebSocket watch", "WebSocket keepalive"):
+    if call.startswith("WebSocket"):
         endings.append(close_websocket)
     return endings
 

@@ -29,6 +29,7 @@ from raftkv.server.api.status import CANCELED, UNKNOWN_CODE, Status
 from raftkv.server.api.stream_scope import ClientGone, StreamScope, stream_scope
 from raftkv.server.auth.principal import Caller, acting_as
 from raftkv.server.node.node import Node
+from raftkv.server.runtime.gc import forget_frames
 from raftkv.server.service.checks import check_message
 
 BEARER = "Bearer"
@@ -193,6 +194,8 @@ class DuplexCalls:
         except (ClientGone, ConnectionError):
             call.fail(CANCELED)
             streams.drop(request)
+        finally:
+            forget_frames(socket.exception())  # aiohttp keeps the error of a lost connection, in a cycle
         return socket
 
     async def _send_responses(
