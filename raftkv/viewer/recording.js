@@ -140,6 +140,7 @@ class Recording {
     if (!this.#clocks.has(name)) this.syncClock(name, frame.t);
     const lane = this.lane(name);
     const t = this.#timeOf(name, frame.t);
+    if (this.#lastFrame[lane] === undefined) this.#backdateSteps(lane, t);
     if (frame.skipped) this.#skipped[lane] = t;
     if (frame.about?.begun) this.#addRestart(lane, this.#timeOf(name, frame.about.begun));
     this.#lastFrame[lane] = t;
@@ -174,6 +175,16 @@ class Recording {
       weight = add.length || VISIBLE_CHANGES.some((name) => set[name]) ? 1 : 0;
     }
     this.#add({ t, lane, text, weight, ...(set && { set }), ...(add.length && { add }) });
+  }
+
+  // A member that has sent no frame yet is marked as unreachable by this page's clock. Its first frame, of time `t`,
+  // may have been in flight then. Move the mark before that frame, or the member would stay unreachable.
+  #backdateSteps(lane, t) {
+    const { steps } = this.trace;
+    for (const step of steps.filter((one) => one.lane === lane && one.t > t)) {
+      steps.splice(steps.indexOf(step), 1);
+      this.#add(Object.assign(step, { t }));
+    }
   }
 
   // Store a frame's `about`, and return the members to which the sender had no connection throughout that frame. It
