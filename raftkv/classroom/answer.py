@@ -16,7 +16,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from io import BytesIO, StringIO
 from pathlib import Path
-from types import BuiltinFunctionType, FrameType, ModuleType
+from types import BuiltinFunctionType, CodeType, FrameType, ModuleType
 from typing import Any, NamedTuple
 
 from raftkv._moved import renamed
@@ -89,12 +89,17 @@ def read_source(path: Path) -> str:
 
 
 def run_source(source: str, path: Path) -> Answer:
+    """Compile an answer as Python itself would, and run it as a module."""
+    return run_code(compile(source, str(path), "exec", dont_inherit=True), path)
+
+
+def run_code(code: CodeType, path: Path) -> Answer:
     """Run an answer as a module, for ``learn`` and ``grade`` alike. Raises whatever the answer raises."""
     module = ModuleType(path.stem)
     module.__file__ = str(path)
     sys.modules.setdefault(path.stem, module)  # dataclasses look up string annotations there
     try:
-        exec(compile(source, str(path), "exec", dont_inherit=True), vars(module))  # noqa: S102
+        exec(code, vars(module))  # noqa: S102
     finally:
         if sys.modules.get(path.stem) is module:
             del sys.modules[path.stem]

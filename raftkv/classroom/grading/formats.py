@@ -10,11 +10,16 @@ from xml.etree import ElementTree
 from raftkv.classroom.claims import PURE, cite
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.class_page import class_page, projector_page
-from raftkv.classroom.grading.judge import Grade
+from raftkv.classroom.grading.judge import GRADER_PYTHON, Grade
 from raftkv.classroom.grading.review import printable, review
 from raftkv.classroom.grading.spreadsheet import SEPARATORS, write_csv
 
 TO_REPRODUCE = "To reproduce it: "
+
+ON_GRADER_PYTHON = (
+    f"The grader runs {GRADER_PYTHON}. If your own Python is newer and shows no error, replace the syntax or "
+    f"the name that {GRADER_PYTHON} lacks."
+)
 
 
 def explained(grade: Grade) -> str:
@@ -30,7 +35,8 @@ def explained(grade: Grade) -> str:
     flags = f" --twist {twist}{seed}" if twist else seed
     again = f" {TO_REPRODUCE}raftkv learn check {grade.exercise}{flags}" if can_be_seen else ""
     stage = f"Stage {grade.stage}: " if grade.stage else ""
-    return f"{stage}{rule}{grade.why}{place}{again}"
+    python = f" {ON_GRADER_PYTHON}" if grade.version_error else ""
+    return f"{stage}{rule}{grade.why}{place}{python}{again}"
 
 
 def name_of(grade: Grade) -> str:

@@ -5,6 +5,7 @@ optional, is for whole stages. An exercise is worth one point per ten minutes of
 """
 
 import re
+import sys
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from concurrent.futures import ProcessPoolExecutor
@@ -17,7 +18,7 @@ from types import FrameType
 from typing import NamedTuple, TypeVar
 
 from raftkv.classroom.answer import Endless
-from raftkv.classroom.claims import CONTRACT, PURE
+from raftkv.classroom.claims import CONTRACT, LOADS, NO_EXCEPTION, PURE
 from raftkv.classroom.exercise import Lesson, Submission, lessons
 from raftkv.classroom.explain import plainer
 from raftkv.classroom.grading.package import write_copy
@@ -44,6 +45,13 @@ SEED_FACTOR = 2
 
 PLACE = re.compile(r"(?P<file>\w+\.py)(?::(?P<line>\d{1,6}))? (?P<method>.{1,100})")
 """Matches ``file.py:12 method`` and ``file.py method``."""
+
+GRADER_PYTHON = f"Python {sys.version_info.major}.{sys.version_info.minor}"
+
+VERSION_ERROR = re.compile(
+    r"(SyntaxError|ImportError|ModuleNotFoundError): |AttributeError: module '(?!raftkv)"
+)
+"""Matches the errors with which Python reports the syntax or a name of a newer version."""
 
 T = TypeVar("T")
 
@@ -77,6 +85,8 @@ class Grade(NamedTuple):
     """The first stage that failed, in an exercise that has stages."""
     stopped: str = ""
     """Why the sandbox stopped the answer, if that was for a forbidden action."""
+    version_error: str = ""
+    """The answer's error, if a newer Python than the grader's may not raise it."""
 
     @property
     def is_right(self) -> bool:
@@ -113,9 +123,10 @@ def grade(
 ) -> list[Grade]:
     """Grade these exercises for all students, and return the grades ordered by student.
 
-    The same salt, ids, files and raftkv version give the same grades. ``jobs`` is the number of submissions
-    to grade concurrently; 0 means one per CPU. With ``partial_credit``, the stages before the first failure
-    count. ``progress`` is called with the number of grades so far, first when the workers have started.
+    The same salt, ids, files and versions of raftkv and Python give the same grades. ``jobs`` is the number
+    of submissions to grade concurrently; 0 means one per CPU. With ``partial_credit``, the stages before the
+    first failure count. ``progress`` is called with the number of grades so far, first when the workers have
+    started.
     """
     with TemporaryDirectory(prefix="raftkv-grade-") as directory:
         copies = Path(directory)
@@ -142,13 +153,20 @@ def grade(
 
 
 def stop_warnings(grades: Sequence[Grade]) -> list[str]:
-    """Return a warning for each answer that the sandbox stopped, because its logic may be right."""
-    return [
-        f"{one.student.id}: {lessons()[one.exercise].name}.py gets {one.points} of {one.max_points} points "
-        f"because {one.stopped} The rest of the answer may be right."
-        for one in grades
-        if one.stopped
-    ]
+    """Return a warning for each answer that the sandbox or the grader's Python stopped, but may be right."""
+    warnings = []
+    for one in grades:
+        file = f"{lessons()[one.exercise].name}.py"
+        result = f"{one.student.id}: {file} gets {one.points} of {one.max_points} points"
+        if one.stopped:
+            warnings.append(f"{result} because {one.stopped} The rest of the answer may be right.")
+        elif one.version_error:
+            place = f" at {one.place}" if one.place else ""
+            warnings.append(
+                f"{result} because {GRADER_PYTHON} reports an error{place}: {one.version_error} "
+                "If the student has used a newer Python, grade with that version."
+            )
+    return warnings
 
 
 def _points_before(grade: Grade) -> int:
@@ -193,6 +211,7 @@ def _grade(student: Student, exercise: int, copies: Path, salt: str) -> tuple[Gr
         comparison.insert(0, f"Expected: {plainer(failure.expected)}")
     short_script = failure.script if len(failure.script) <= MAX_EXAMPLE_STEPS else ()
     case = failure.state or short_script
+    is_version_error = claim in (LOADS, NO_EXCEPTION) and VERSION_ERROR.match(failure.detail)
     failed = grade._replace(
         rule=claim.name,
         section=claim.section,
@@ -203,6 +222,7 @@ def _grade(student: Student, exercise: int, copies: Path, salt: str) -> tuple[Gr
         example=(*case, *comparison),
         stage=found.stage,
         stopped=failure.detail if claim.name == PURE.name else "",
+        version_error=failure.detail if is_version_error else "",
     )
     return failed, fingerprints
 

@@ -56,7 +56,7 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.12"
+          python-version: "3.14"
       - name: Install raftkv
         run: python -P -m pip install .github/{wheel}
       - name: Grade

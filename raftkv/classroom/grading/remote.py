@@ -40,6 +40,9 @@ MAX_TEXT_CHARACTERS = 400
 ADDRESS = re.compile(r" at 0x[0-9a-f]+")
 """Matches the memory address in a ``repr``, which differs between runs."""
 
+MODULE_FILE = re.compile(r"(?<=') \(/[^']{1,400}\.(py|so)\)")
+"""Matches the file that an ImportError names, which is in a temporary directory or the grader's Python."""
+
 
 def can_be_raised(kind: type[BaseException]) -> bool:
     """Return whether a student's method may raise this type: an exercise's exception or a raftkv error."""
@@ -113,7 +116,8 @@ def value_of(response: tuple[Any, ...]) -> Any:
         case "ok", [value]:
             return value
         case "wrong", [str(), str(), str(), str(), str()]:
-            name, section, text, detail, place = (ADDRESS.sub("", one)[:MAX_TEXT_CHARACTERS] for one in rest)
+            texts = (MODULE_FILE.sub("", ADDRESS.sub("", one))[:MAX_TEXT_CHARACTERS] for one in rest)
+            name, section, text, detail, place = texts
             raise Broken(Claim(name, section, text), detail.removesuffix("."), place)
         case "raised", [str(name), str(text)]:
             raise _raised(name, text)

@@ -9,6 +9,7 @@ clock. They terminate the process, either through an audit hook or because the f
 """
 
 import _thread
+import importlib
 import linecache
 import logging
 import os
@@ -17,6 +18,7 @@ import re
 import sys
 import time
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from io import BytesIO, TextIOWrapper
 from types import BuiltinFunctionType, FunctionType, MethodType, ModuleType
 from typing import Any, NoReturn
@@ -38,6 +40,7 @@ ALLOWED = frozenset(
         "builtins.id",
         "compile",
         "exec",  # dataclasses and named tuples are built with it
+        "function.__new__",  # from Python 3.14 on, they read their annotations with it
         "object.__getattr__",
         "sys._getframe",
         "sys._getframemodulename",  # named tuples use it from Python 3.12 on
@@ -47,8 +50,17 @@ ALLOWED = frozenset(
 )
 """Audit events that are harmless. Any other event terminates the process."""
 
-SETTABLE = frozenset(("__bases__", "__defaults__", "__doc__", "__module__", "__name__", "__qualname__"))
+SETTABLE = frozenset(
+    ("__bases__", "__class__", "__defaults__", "__doc__", "__module__", "__name__", "__qualname__")
+)
 """Attributes that dataclasses and named tuples set, and whose assignment Python reports to audit hooks."""
+
+LATE_IMPORTS = ("_ast_unparse", "_sha2", "_suggestions", "urllib.parse")
+"""Modules that newer Pythons import only at first use, which the lock-down would forbid.
+
+The first three format an annotation, seed a generator with a text, and explain a misspelt name. The last is
+not an allowed module, but older Pythons load it with ``pathlib``, so an answer may rely on it.
+"""
 
 HARMLESS = frozenset(("fspath", "get_ident"))
 """Functions that are not replaced, because formatting a path or a dataclass needs them."""
@@ -99,6 +111,9 @@ def _discard_logs() -> None:
 
 def lock(stop: Stop) -> None:
     """Lock down this process permanently. ``stop`` gets each forbidden action and must exit."""
+    for name in LATE_IMPORTS:
+        with suppress(ImportError):  # an older Python has no such module
+            importlib.import_module(name)
     limits.give_up_root()
     linecache.updatecache = lambda filename, module_globals=None: []  # tracebacks must not open source files
     linecache.checkcache = lambda filename=None: None

@@ -30,10 +30,11 @@ from typing import Any, NoReturn
 
 from raftkv._moved import MOVED
 from raftkv.classroom.allowed_modules import ALLOWED_MODULES
-from raftkv.classroom.answer import Answer, described, place_of, run_source
+from raftkv.classroom.answer import Answer, described, place_of, run_code
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import LOADS
 from raftkv.classroom.core_rules import CoreRules
+from raftkv.classroom.grading.annotations import compile_leniently
 from raftkv.classroom.grading.call_log import CallQuery, record_calls
 from raftkv.classroom.grading.codec import LENGTH_BYTES, framed, unpack
 from raftkv.classroom.grading.remote import (
@@ -212,13 +213,17 @@ class _Dispatcher:
 
 def _loaded(source: str, path: Path) -> Answer:
     """Run a submission as a module. Raises Broken for invalid Python, or the submission's own error."""
+    sys.modules.pop(path.stem, None)
     try:
-        return run_source(source, path)
+        answer = run_code(compile_leniently(source, str(path)), path)
     except SyntaxError as error:
-        detail = f"{error.msg}: {(error.text or '').strip()}".removesuffix(": ")
+        detail = f"SyntaxError: {error.msg}: {(error.text or '').strip()}".removesuffix(": ")
         raise Broken(LOADS, detail, f"{path.name}:{error.lineno or 1}") from None
     except ValueError as error:
         raise Broken(LOADS, described(error), place_of(error, path)) from None
+    # A dataclass that a method defines later looks there for annotations that have become strings.
+    sys.modules[path.stem] = answer.module
+    return answer
 
 
 def _response_of(call: Callable[[], Any], path: Path) -> tuple[Any, ...]:
