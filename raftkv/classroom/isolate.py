@@ -5,6 +5,7 @@ such as ``sum(iter(int, 1))``, never runs signal handlers, and some mistakes cra
 cases the child dumps its stack and dies, and the parent builds the report from the dump.
 """
 
+import errno
 import importlib
 import re
 import traceback
@@ -18,6 +19,11 @@ from raftkv.classroom.exercise import Effort, Lesson
 from raftkv.classroom.sandbox_warnings import SandboxWarnings
 from raftkv.classroom.script import no_breakpoint
 from raftkv.platform import isolation
+
+OUT_OF_FILES = (
+    "too many files are open. A check creates thousands of objects of your class, so do not open a file or "
+    "create a logging.FileHandler in __init__ or another method. Do that once, at module level."
+)
 
 
 def verdict(file: Path, lesson: Lesson, effort: Effort) -> Card | None:
@@ -36,6 +42,10 @@ def verdict_and_warnings(file: Path, lesson: Lesson, effort: Effort) -> tuple[Ca
         return isolation.run(partial(_check, path, lesson, effort))
     except isolation.Died as death:
         return _crash_report(death, path), []
+    except OSError as error:
+        if error.errno != errno.EMFILE:
+            raise
+        return Card(NO_EXCEPTION, OUT_OF_FILES, path.name), []
 
 
 def _check(path: Path, lesson: Lesson, effort: Effort) -> tuple[Card | None, list[str]]:
@@ -48,6 +58,8 @@ def _check(path: Path, lesson: Lesson, effort: Effort) -> tuple[Card | None, lis
         card = lesson.exercise.check(answer, effort)
         if card is None:
             return None, warnings.texts()
+        if f"[Errno {errno.EMFILE}]" in card.detail:  # the case in which the files ran out is arbitrary
+            return Card(NO_EXCEPTION, OUT_OF_FILES, card.place or path.name), []
         if not card.steps:
             return card, []
         from raftkv.classroom.drawing import with_logs  # a slow import that only a failure needs

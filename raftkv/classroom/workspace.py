@@ -1,12 +1,14 @@
 """The student's working directory: one file per started exercise, and the progress in ``learn.json``."""
 
 import json
+import re
 from pathlib import Path
 from typing import Any
 
-from raftkv.classroom.exercise import Lesson
+from raftkv.classroom.exercise import Lesson, lessons
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
+from raftkv.text.files import decode
 
 
 class Workspace:
@@ -88,7 +90,28 @@ class Workspace:
         return "begun" if self.file(lesson).exists() else ""
 
     def _read(self) -> dict[str, dict[str, Any]]:
+        """Return the fields of each exercise. Raises ConfigError if ``learn.json`` is damaged."""
         if not self._progress_file.exists():
             return {}
-        progress: dict[str, dict[str, Any]] = json.loads(self._progress_file.read_text(encoding="utf-8"))
-        return progress
+        try:
+            return _parse_progress(decode(self._progress_file.read_bytes()))
+        except ValueError as error:
+            raise ConfigError(
+                f"cannot read {self._progress_file}: {error}. Repair it, or delete it. It holds only your "
+                "progress and your choice of a twist, not your answers"
+            ) from None
+
+
+def _parse_progress(text: str) -> dict[str, dict[str, Any]]:
+    """Parse the text of ``learn.json``. Raises ValueError with the cause."""
+    if not text.strip():
+        raise ValueError("the file is empty")
+    if re.search(r"^<{7} ", text, re.M):
+        raise ValueError("it has the markers of a merge conflict")
+    progress = json.loads(text)
+    if not isinstance(progress, dict):
+        raise ValueError("it is not a JSON object")
+    for lesson in lessons().values():
+        if not isinstance(progress.get(lesson.name, {}), dict):
+            raise ValueError(f"the value of {lesson.name} is not a JSON object")
+    return progress

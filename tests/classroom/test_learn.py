@@ -74,6 +74,56 @@ def test_a_pass_is_listed_only_while_it_holds_but_keeps_the_solution_unlocked(ch
     assert state() == "passed"
 
 
+@pytest.mark.parametrize(
+    ("content", "cause"),
+    [
+        (b"", "is empty"),
+        (
+            b'{"ex00_tape": {\r\n<<<<<<< HEAD\r\n"checks": 4\r\n=======\r\n>>>>>>> main\r\n}}',
+            "merge conflict",
+        ),
+        (b'{"ex00_tape":\n{"checks": 4', "line 2"),
+        (b"[]", "not a JSON object"),
+        (b'{"ex00_tape": true}', "ex00_tape is not"),
+        (b"PK\x03\x04", "not plain text"),
+    ],
+)
+def test_a_damaged_progress_file_is_named_and_kept(content, cause, workspace, capsys):
+    (workspace / "ex00_tape.py").write_text(lessons()[0].answer, encoding="utf-8")
+    (workspace / "learn.json").write_bytes(content)
+    before = {file: file.read_bytes() for file in workspace.iterdir()}
+    for words in ("list", "report", "check 0", "hint 0", "reset 0", "start 14 --twist witness"):
+        assert main(["learn", *words.split()]) == 2
+        errors = capsys.readouterr().err
+        assert "learn.json" in errors and cause in errors
+    assert {file: file.read_bytes() for file in workspace.iterdir()} == before
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_progress_file_from_an_editor_is_read(encoding, workspace, capsys):
+    (workspace / "learn.json").write_text('{"name": "Anna",\r\n"ex00_tape": {"passed": true}}', encoding)
+    assert main(["learn", "list"]) == 0
+    assert "passed" in capsys.readouterr().out
+
+
+LOG_FOR_EACH_OBJECT = """
+import logging, resource
+resource.setrlimit(resource.RLIMIT_NOFILE, ({limit}, {limit}))
+class MyRaft(MyRaft):
+    def __init__(self, *arguments, **options):
+        super().__init__(*arguments, **options)
+        logging.getLogger("mine").addHandler(logging.FileHandler("member.log"))
+"""
+
+
+@pytest.mark.parametrize("limit", [256, 1024])
+def test_an_answer_that_runs_out_of_files_is_told_the_cause(limit, workspace):
+    answer = lessons()[6].answer + LOG_FOR_EACH_OBJECT.format(limit=limit)
+    (workspace / "ex06_commit.py").write_text(answer, encoding="utf-8")
+    card = apart.verdict(workspace / "ex06_commit.py", lessons()[6], Effort())
+    assert card.detail == apart.OUT_OF_FILES and card.place.startswith("ex06_commit.py")
+
+
 def test_learn_report_calls_a_stub_unfinished(workspace):
     assert main(["learn", "start", "0"]) == main(["learn", "report"]) == 0
     row = (workspace / "learn-report.md").read_text(encoding="utf-8").splitlines()[-1]

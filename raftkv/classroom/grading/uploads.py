@@ -13,7 +13,7 @@ from functools import partial
 from io import BytesIO
 from pathlib import Path
 from typing import IO, NamedTuple
-from zipfile import ZIP_DEFLATED, ZIP_STORED, BadZipFile, ZipFile, ZipInfo
+from zipfile import ZIP_DEFLATED, ZIP_STORED, BadZipFile, ZipFile, ZipInfo, is_zipfile
 
 from raftkv.classroom.answer import decode_source
 from raftkv.classroom.exercise import lessons
@@ -87,13 +87,24 @@ def split_name(name: str) -> tuple[int | None, str]:
 
 
 def list_uploads(source: Path) -> list[Upload]:
-    """Return the sorted contents of a directory or archive. Raises ConfigError if it cannot be read."""
+    """Return the sorted contents of a directory or archive, or a single answer.
+
+    Raises ConfigError if ``source`` is none of these, or cannot be read.
+    """
+    parts = (_decoded(os.fsencode(source.name)),)
     if source.is_dir():
         uploads = list(_directory(source, ()))
-    elif source.is_file():
-        uploads = _archive(source, ())
-    else:
+    elif not source.is_file():
         raise ConfigError(f"{source} is not a directory or zip archive with submissions")
+    elif _is_zip(source.name) or is_zipfile(source):
+        uploads = _archive(source, ())
+    elif _exercise_of(parts) is not None:
+        uploads = [_file(parts, partial(_open_file, source))]
+    else:
+        raise ConfigError(
+            f"{source} is neither a zip archive nor named after an exercise, like ex06_commit.py; "
+            "rename it if it is an answer, or unpack it if it is another kind of archive"
+        )
     if uploads and not uploads[0].parts:  # an upload without a path is ``source`` itself, with its problem
         raise ConfigError(f"{source}: {uploads[0].problem}")
     return sorted(uploads, key=lambda upload: upload.parts)

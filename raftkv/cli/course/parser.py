@@ -112,7 +112,7 @@ def _add_grade(subparsers: Any) -> None:
         "directory",
         metavar="DIR",
         help="directory or zip archive: a directory for each student, a bulk download from Canvas or Moodle, "
-        "or one student's answers; with --kit, the directory to write",
+        "or one student's answers; or a single answer's file; with --kit, the directory to write",
     )
     students = parser.add_mutually_exclusive_group()
     text = "the students, as CSV: your own list, or an export from Canvas or Moodle"

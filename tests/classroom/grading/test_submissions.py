@@ -412,3 +412,24 @@ def test_an_undecided_student_is_left_out_of_the_gradebook_with_a_warning(graded
     assert list(csv.reader(StringIO((tmp_path / "out/canvas.csv").read_text(encoding="utf-8")))) == rows
     page = (tmp_path / "out/class.html").read_text(encoding="utf-8")
     assert "<li>bert: exercise 0 is not graded" in page and "<b>" not in page
+
+
+@pytest.mark.parametrize("name", ["ex00_tape.py", "anna_EX00-tape (1).py.txt"])
+def test_a_single_answer_is_graded(name, tmp_path, capsys):
+    (tmp_path / name).write_text(TAPE, encoding="utf-16")
+    assert main(["grade", str(tmp_path / name)]) == 0
+    assert capsys.readouterr().out.splitlines()[1:] == [f"{Path(name).stem},,{POINTS},{POINTS}"]
+
+
+@pytest.mark.parametrize(
+    ("name", "cause"), [("answer.py", "nor named after an exercise"), ("class.zip", "damaged")]
+)
+def test_another_single_file_is_refused_with_the_cause(name, cause, tmp_path, capsys):
+    (tmp_path / name).write_text(TAPE, encoding="utf-8")
+    assert main(["grade", str(tmp_path / name)]) == 2
+    assert cause in capsys.readouterr().err
+
+
+def test_an_archive_is_recognized_under_any_name(tmp_path):
+    (tmp_path / VOTE).write_bytes(zipped({f"anna/{VOTE}": "a", f"bert/{VOTE}": "b"}))
+    assert [one.id for one in read_class(tmp_path / VOTE, None).students] == ["anna", "bert"]
