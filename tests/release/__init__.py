@@ -27,6 +27,7 @@ RELEASES = {
     "0.9.1": "3884d98f",
     "0.9.2": "0d8ac7cb",
     "0.9.3": "f0b7e255",
+    "0.9.4": "ce0aee9f",
 }
 """The commit of each released version."""
 

@@ -33,6 +33,7 @@ UNCHANGED = {
     "0.9.1": tuple(files.KINDS.keys() - {"interrupted-run", "warned-run"}),
     "0.9.2": tuple(files.KINDS.keys() - {"reset-answers"}),
     "0.9.3": tuple(files.KINDS.keys() - {"local-cluster"}),
+    "0.9.4": tuple(files.KINDS.keys() - {"course"}),
 }
 """Kinds of files that have the format of the release before. Only ``--long`` reads both."""
 
