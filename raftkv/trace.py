@@ -168,6 +168,29 @@ class LargeTxnRefused(NamedTuple):
     keys: int
 
 
+class WriteOverQuota(NamedTuple):
+    """A write got "too many requests". It may fit into ``quota`` bytes once compacted history is freed."""
+
+    quota: int
+
+
+class AlarmRaised(NamedTuple):
+    """``alarm`` ("NOSPACE", "CORRUPT") was raised, or was already active when this member became ready.
+
+    ``member_id`` is the member that it concerns; 0 means no particular member.
+    """
+
+    alarm: str
+    member_id: int
+
+
+class AlarmCleared(NamedTuple):
+    """The alarm of an earlier ``AlarmRaised`` was cleared. Other alarms may still be active."""
+
+    alarm: str
+    member_id: int
+
+
 class PeerLostEntries(NamedTuple):
     """A peer restarted with a log that ends at ``last_index``, before the entry it had ``acknowledged``."""
 
@@ -346,6 +369,9 @@ Event = (
     | OpenToAll
     | ConnectionsFull
     | LargeTxnRefused
+    | WriteOverQuota
+    | AlarmRaised
+    | AlarmCleared
     | CertificatesRead
     | CertificateRefused
     | ClientRefused
@@ -479,6 +505,24 @@ def _describe_start(event: _StartEvent) -> str:
             )
 
 
+def _describe_alarm(event: AlarmRaised | AlarmCleared, name: Callable[[int], str]) -> str:
+    alarm = f"alarm {event.alarm}" + (f" on {name(event.member_id)}" if event.member_id else "")
+    match event:
+        case AlarmCleared():
+            return f"{alarm} is cleared"
+        case AlarmRaised(alarm="NOSPACE"):
+            return (
+                f"{alarm} is raised: the cluster refuses writes that add data. To get below the quota, "
+                "delete the keys that you do not need. Then run raftkv compaction REVISION with the current "
+                "revision, raftkv defrag --cluster, and raftkv alarm disarm"
+            )
+        case AlarmRaised():
+            return (
+                f"{alarm} is raised: the cluster refuses all writes. Run raftkv endpoint hashkv --cluster, "
+                "replace the member whose hash differs, and run raftkv alarm disarm"
+            )
+
+
 def _describe_lost_data(event: PeerLostEntries | VoteNotCounted, name: Callable[[int], str]) -> str:
     match event:
         case PeerLostEntries():
@@ -513,6 +557,9 @@ _StorageEvent = (
     | PeerLostEntries
     | VoteNotCounted
     | DiskStalled
+    | WriteOverQuota
+    | AlarmRaised
+    | AlarmCleared
 )
 
 
@@ -522,8 +569,16 @@ def _describe_storage(event: _StorageEvent, name: Callable[[int], str]) -> str:
             return _describe_install(event, name(event.source))
         case PeerLostEntries() | VoteNotCounted():
             return _describe_lost_data(event, name)
+        case AlarmRaised() | AlarmCleared():
+            return _describe_alarm(event, name)
         case DiskStalled():
             return f"a write to the log has been in flight for {event.seconds:.1f} s; transferring leadership"
+        case WriteOverQuota():
+            return (
+                f'refused a write with "too many requests": it does not fit into the quota of {event.quota} '
+                "bytes while compacted history is still being freed, which takes longer during a catch-up, "
+                "a snapshot or a backup. Clients can try again. If this recurs, raise --quota-backend-bytes"
+            )
         case TornTailCut():
             return (
                 f"cut an unfinished batch of {event.length} bytes off {event.segment} at {event.offset} "

@@ -125,6 +125,7 @@ class Server:
                 self.log.emit(self._started())
                 self._warn_of_exposure()
                 if await self._unless_stopped(wait_until_ready(self.node, self.log.emit), node, stopping):
+                    self.node.alarm_log.start()
                     self._announce_readiness()
                 await asyncio.wait({node, stopping}, return_when=asyncio.FIRST_COMPLETED)
         finally:

@@ -12,6 +12,7 @@ import aiohttp
 import pytest
 
 from raftkv.errors import ConfigError, DataDirInUse, DataDirMismatch, StorageError
+from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
 from raftkv.server.config import Config
 from raftkv.server.main import EventLog
 from raftkv.trace import RoleChanged, Stopped, TornTailCut, VoteCast
@@ -53,6 +54,29 @@ async def test_trace_endpoint_streams_the_members_events(make_config: Callable[.
         assert b"a slow step blocked the event loop for 300000 ms" in told[2]
         await running.stop()
     assert "a slow step blocked the event loop" in running.lines.getvalue()
+
+
+async def test_an_alarm_is_traced_and_logged_once_in_each_run(make_config: Callable[..., Config]) -> None:
+    config = make_config()
+    running = await start(config)
+    await running.ready()
+    node = running.server.node
+    async with (
+        aiohttp.ClientSession() as session,
+        session.get(f"{config.listen_client_urls[0]}/raftkv/v1/trace") as reply,
+    ):
+        await reply.content.readline()
+        for action in (AlarmAction.ACTIVATE, AlarmAction.DEACTIVATE, AlarmAction.ACTIVATE):
+            await node.propose(AlarmRequest(action, node.member_id, AlarmType.NOSPACE))
+        assert running.lines.getvalue().count("alarm NOSPACE on n1") == 3
+        await reply.content.readuntil(b"event: AlarmCleared\n")
+        traced = json.loads((await reply.content.readline()).removeprefix(b"data:"))
+        await running.stop()
+    assert (traced["alarm"], traced["member_id"]) == ("NOSPACE", f"{node.member_id:x}")
+    running = await start(config)
+    await running.ready()
+    await running.stop()
+    assert running.lines.getvalue().count("alarm NOSPACE on n1") == 1
 
 
 async def test_metrics_are_served_on_the_metrics_urls(make_config: Callable[..., Config]) -> None:

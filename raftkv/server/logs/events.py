@@ -9,6 +9,8 @@ from raftkv.server.config import LOG_LEVELS, Config
 from raftkv.server.logs.sink import LogSink
 from raftkv.server.logs.zap import zap_fields
 from raftkv.trace import (
+    AlarmCleared,
+    AlarmRaised,
     CertificateRefused,
     ClientRefused,
     ConnectionsFull,
@@ -38,11 +40,15 @@ from raftkv.trace import (
     UnsafeFlag,
     VoteCast,
     VoteNotCounted,
+    WriteOverQuota,
     describe,
 )
 
 LEVEL_OF: Mapping[type, str] = {
     VoteCast: "debug",
+    AlarmRaised: "warning",
+    AlarmCleared: "warning",
+    WriteOverQuota: "warning",
     OpenToAll: "warning",
     CertificateRefused: "warning",
     ClientRefused: "warning",

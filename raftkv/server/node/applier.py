@@ -154,8 +154,8 @@ class Applier:
         self._peers.connect()
         self._set_applied(write.snapshot)
         self._wake()  # releasing reads may have started the next ReadIndex round
-        self._observer.on_snapshot_installed()
         self._emit(installed)
+        self._observer.on_snapshot_installed()
         self._stop_if_removed()
 
     def _set_applied(self, applied: Snapshot) -> None:

@@ -32,6 +32,7 @@ from raftkv.raft import (
 )
 from raftkv.server.auth.tokens import SimpleTokens, Tokens
 from raftkv.server.config import Config, cluster_id, member_id
+from raftkv.server.node.alarm_log import AlarmLog
 from raftkv.server.node.applier import Applier, Turn
 from raftkv.server.node.clock import Clock
 from raftkv.server.node.context import NodeContext
@@ -539,6 +540,7 @@ class Node:
     def on_snapshot_installed(self) -> None:
         """Resubmit all proposals. Those that the snapshot includes are recognized as duplicates."""
         self._proposals.resubmit_all()
+        self.alarm_log.follow_state()
 
     def on_tick_end(self) -> None:
         """Resubmit the proposals that no leader has accepted, or whose result is overdue."""
@@ -568,7 +570,7 @@ class Node:
             started=identity.started,
             must_wait=self._voting.is_own_seat_open,
         )
-        self.quota = Quota(config.quota_bytes, self.member_id, self.machine, self.propose_internal)
+        self.quota = Quota(config.quota_bytes, self.member_id, self.machine, self.propose_internal, self.emit)
 
     def _wire_peers(self, context: NodeContext, identity: Identity, restored: Restored) -> None:
         """Create the parts that track the other members and call them."""
@@ -639,6 +641,7 @@ class Node:
 
     def _wire_applier(self, context: NodeContext, restored: Restored) -> None:
         """Create the parts that apply entries, and that take and install snapshots."""
+        self.alarm_log = AlarmLog(self.machine, self.emit)
         self.compactor = PhysicalCompactor(self.machine, self.latency)
         self.snapshotter = Snapshotter(
             context,

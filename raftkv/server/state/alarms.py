@@ -5,6 +5,7 @@ data. CORRUPT blocks every write. Both survive restarts and snapshots until a re
 Freeing space does not clear NOSPACE (etcd's documentation, "Space quota").
 """
 
+from collections.abc import Callable
 from typing import ClassVar
 
 from raftkv import errors
@@ -61,6 +62,8 @@ class Alarms:
 
     def __init__(self) -> None:
         self._raised: dict[tuple[int, int], None] = {}
+        self.on_change: Callable[[], None] = lambda: None
+        """Called after each request that ``apply`` does not ignore. It must not change the state."""
 
     def raised(self, kind: int = AlarmType.NONE) -> list[AlarmMember]:
         """Return the active alarms of one kind, or of all kinds, ordered by kind and member."""
@@ -88,6 +91,7 @@ class Alarms:
                 del self._raised[key]
             case _:
                 return []
+        self.on_change()
         return [AlarmMember(request.memberID, request.alarm)]
 
     def check(self, request: CommandRequest) -> None:

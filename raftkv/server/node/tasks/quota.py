@@ -12,6 +12,7 @@ the compaction, which a snapshot can hold up for longer than a request's timeout
 """
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -19,21 +20,32 @@ from raftkv.errors import CompactionPending, NodeStopped, QuotaExceeded, RaftKvE
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
 from raftkv.server.state.alarms import growth_of
 from raftkv.server.state.machine import Machine
+from raftkv.trace import Emit, WriteOverQuota, discard
 
 CHECK_SECONDS = 0.5
 """Seconds between two checks of the applied data against the limit."""
+
+REFUSAL_LOG_SECONDS = 60.0
+"""Minimum time between two log lines about writes that a pending compaction keeps out."""
 
 
 class Quota:
     """One member's quota. ``limit`` is in bytes; a negative value disables it."""
 
     def __init__(
-        self, limit: int, member_id: int, machine: Machine, propose: Callable[[Any], Awaitable[Any]]
+        self,
+        limit: int,
+        member_id: int,
+        machine: Machine,
+        propose: Callable[[Any], Awaitable[Any]],
+        emit: Emit = discard,
     ) -> None:
         self.limit = limit
         self._member_id = member_id
         self._machine = machine
         self._propose = propose
+        self._emit = emit
+        self._refusal_logged_at = -math.inf
         self._idle = asyncio.Event()  # cleared while the alarm is being proposed
         self._idle.set()
 
@@ -50,6 +62,7 @@ class Quota:
         if self._machine.settled_size_bytes + growth_of(request) < self.limit:
             if self._machine.alarms.raised(AlarmType.NOSPACE):
                 raise QuotaExceeded  # trying again would not help
+            self._log_refusal()
             raise CompactionPending
         await self._raise_alarm()
         raise QuotaExceeded
@@ -69,6 +82,13 @@ class Quota:
                     continue  # check these writes again, until the pending compaction has finished
                 await self._raise_alarm()
             seen = store.writes
+
+    def _log_refusal(self) -> None:
+        """Say why a write got CompactionPending, whose text is shared with other limits."""
+        now = asyncio.get_running_loop().time()
+        if now - self._refusal_logged_at >= REFUSAL_LOG_SECONDS:
+            self._refusal_logged_at = now
+            self._emit(WriteOverQuota(self.limit))
 
     async def _raise_alarm(self) -> None:
         """Raise the alarm. Without a leader this fails, but so do writes.

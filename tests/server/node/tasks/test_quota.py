@@ -16,6 +16,7 @@ from raftkv.server.service.kv import KvService
 from raftkv.server.service.lease import LeaseService
 from raftkv.server.service.maintenance import defragment, wait_for_compaction
 from raftkv.server.state.machine import Machine
+from raftkv.trace import WriteOverQuota
 from tests.server.node.loopback import LoopbackCluster
 
 pytestmark = pytest.mark.quick
@@ -228,4 +229,17 @@ async def test_under_an_alarm_no_write_is_told_to_try_again(tmp_path):
         await node.propose(AlarmRequest(AlarmAction.ACTIVATE, 2, AlarmType.NOSPACE))
         with pytest.raises(QuotaExceeded):
             await KvService(node).put(REWRITE)
+        dump.close()
+
+
+async def test_writes_that_wait_for_a_compaction_are_logged_once_a_minute(tmp_path):
+    settings = {"quota_backend_bytes": QUOTA_BYTES, "heartbeat_interval": 500, "election_timeout": 5000}
+    async with LoopbackCluster(tmp_path, size=1, **settings) as cluster:
+        node = cluster.node(await cluster.leader())
+        dump = await hold_up_a_compaction(node)
+        for pause, lines in [(0, 1), (0, 1), (59, 1), (2, 2), (0, 2)]:
+            await asyncio.sleep(pause)  # virtual time
+            await rewrite_until(node, TooManyRequests)
+            logged = [event for event in cluster.running[1].events if isinstance(event, WriteOverQuota)]
+            assert logged == [WriteOverQuota(QUOTA_BYTES)] * lines
         dump.close()
