@@ -141,10 +141,9 @@ def store_metrics(node: Node) -> Iterator[Metric]:
     store, metrics = node.machine.store, node.metrics
     counts = store.counts
     name, debugging = "etcd_mvcc_", "etcd_debugging_mvcc_"
-    in_use = EMPTY_BYTES + store.size_in_use_bytes
-    yield gauge(
-        f"{name}db_total_size_in_bytes", "Size of the store in bytes.", EMPTY_BYTES + store.size_bytes
-    )
+    size = EMPTY_BYTES + node.machine.size_bytes
+    in_use = EMPTY_BYTES + store.size_in_use_bytes + node.machine.leases.size_bytes
+    yield gauge(f"{name}db_total_size_in_bytes", "Size of the store in bytes.", size)
     yield gauge(f"{name}db_total_size_in_use_in_bytes", "Bytes of the store that are in use.", in_use)
     yield gauge(f"{name}db_open_read_transactions", "Reads in progress.", store.readers)
     yield counter(f"{name}put_total", "Put operations.", counts.puts)

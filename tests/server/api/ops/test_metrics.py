@@ -1,6 +1,7 @@
 """``/metrics``, parsed with Prometheus' own parser and compared with what the test did."""
 
 import asyncio
+import json
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -346,6 +347,14 @@ async def test_leases_are_counted(tmp_path: Path) -> None:
     assert page("etcd_debugging_lease_renewed_total") == 1
     assert page("etcd_debugging_lease_revoked_total") == 1
     assert page("etcd_debugging_server_lease_expired_total") == 0
+
+
+async def test_the_sizes_include_leases_as_the_status_does(port: int, node: FakeNode) -> None:
+    node.machine.leases.grant(7, 60, 1)
+    status = json.loads((await call(port, "/v3/maintenance/status", b"{}")).body)
+    page = await scrape(port)
+    assert page("etcd_mvcc_db_total_size_in_bytes") == int(status["dbSize"])
+    assert page("etcd_mvcc_db_total_size_in_use_in_bytes") == int(status["dbSizeInUse"])
 
 
 async def test_health_checks_are_counted(port: int, node: FakeNode) -> None:
