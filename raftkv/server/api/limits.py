@@ -14,8 +14,9 @@ from raftkv.trace import Emit
 class KeepaliveTimes(NamedTuple):
     """The ``--grpc-keepalive-*`` settings, in seconds.
 
-    ``min_time`` is the minimum interval between a client's pings while it has calls. The server pings a
-    client that has been silent for ``interval``, and waits ``timeout`` for the acknowledgement.
+    ``min_time`` is the minimum interval between a client's pings, with or without open calls, unless the
+    server has sent it data in between. The server pings a client that has been silent for ``interval``, and
+    waits ``timeout`` for the acknowledgement.
     """
 
     min_time: float = 5.0
