@@ -15,12 +15,12 @@ from typing import Any
 _serial_numbers = count(1)
 
 
-def make_function(name: str, argument: str, lines: Iterable[str], namespace: dict[str, Any]) -> Any:
-    """Compile a function of one argument with ``lines`` as its body and ``namespace`` as its globals.
+def make_function(name: str, parameters: str, lines: Iterable[str], namespace: dict[str, Any]) -> Any:
+    """Compile a function with ``lines`` as its body and ``namespace`` as its globals.
 
     The source is derived from this package's declarations only, never from a message's content.
     """
-    source = [f"def {name}({argument}):\n", *(f"    {line}\n" for line in lines)]
+    source = [f"def {name}({parameters}):\n", *(f"    {line}\n" for line in lines)]
     # The serial number keeps equal names apart: JSON and protobuf both have an encode_PutRequest.
     filename = f"<raftkv generated {name} #{next(_serial_numbers)}>"
     text = "".join(source)
@@ -32,8 +32,8 @@ def make_function(name: str, argument: str, lines: Iterable[str], namespace: dic
 def link(namespace: dict[str, Any], name: str, make: Callable[[Any], Any], cls: type | None) -> None:
     """Bind ``name`` to the function ``make(cls)``, built at its first call since classes can be recursive."""
 
-    def first_call(argument: Any) -> Any:
+    def first_call(*arguments: Any) -> Any:
         namespace[name] = make(cls)
-        return namespace[name](argument)
+        return namespace[name](*arguments)
 
     namespace[name] = first_call

@@ -5,14 +5,14 @@ last member of a oneof wins, and unknown fields are skipped. Error texts are tho
 code. Unlike in etcd, nesting and the number of fields are limited.
 """
 
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from functools import cache, lru_cache
 from typing import Any, TypeVar
 
 from raftkv.errors import InvalidRequest, TooManyOps
 from raftkv.schema.base import ZERO, FieldSpec, Kind, fields_of, is_flat
 from raftkv.schema.codegen import link, make_function
-from raftkv.schema.size import encoded_size, varint_size
+from raftkv.schema.size import encoded_size, sizer_of, varint_size
 
 M = TypeVar("M")
 Encode = Callable[[Any], bytes]
@@ -29,7 +29,10 @@ STEP_ITEMS = 2000
 """List elements measured before yielding to the event loop: about 1 ms."""
 
 STEP_MESSAGES = 200
-"""Sub-messages with nested content, at any depth, measured before yielding to the event loop."""
+"""Sub-messages with nested content, such as the operations of txns, measured in one step."""
+
+SHORT_LIST_ITEMS = 16
+"""A sub-message with a longer list is measured and encoded in steps too, like one above ``PIECE_BYTES``."""
 
 PIECE_BYTES = 16 * 1024
 """Approximate size of each piece that ``encode_pieces`` yields."""
@@ -37,7 +40,22 @@ PIECE_BYTES = 16 * 1024
 VARINT, FIXED64, LENGTH, START_GROUP, END_GROUP, FIXED32 = range(6)
 """The wire types."""
 
-_ONE_BYTE = tuple(bytes((number,)) for number in range(128))
+_LAST_GROUP = [bytes((bits,)) for bits in range(128)]
+_INNER_GROUP = [bytes((bits | 128,)) for bits in range(128)]
+_SHORT_VARINTS = _LAST_GROUP + [low + high for high in _LAST_GROUP[1:] for low in _INNER_GROUP]
+"""The varint of each number of up to 14 bits."""
+_LOW_GROUPS = [low + high for high in _INNER_GROUP for low in _INNER_GROUP]
+"""The first two bytes of a longer varint, by the number's lowest 14 bits."""
+
+_VARINT_OF_SIZE = "short_varints[size] if size < 16384 else varint(size)"
+_VARINT_OF_VALUE = (
+    "varint(value) if value > 268435455 or value < 0"
+    " else short_varints[value] if value < 16384"
+    " else low_groups[value & 16383] + short_varints[value >> 14]"
+)
+"""Source of an expression for a varint. Up to 28 bits it uses the tables, because each key in a list has its
+own revisions, which would miss the cache of ``varint``."""
+
 _MASK = (1 << 64) - 1
 _SIGN = 1 << 63
 
@@ -58,36 +76,33 @@ def encode(message: Any) -> bytes:
 def varint(number: int) -> bytes:
     """Return a number as a varint; a negative one takes ten bytes.
 
-    Cached, because responses repeat ids, terms and lengths, and a lookup is faster than any Python function.
+    Cached, because responses repeat ids, and a lookup is faster than any Python function.
     """
-    if 0 <= number < 128:
-        return _ONE_BYTE[number]
-    if 0 <= number < 16384:
-        return bytes((number & 127 | 128, number >> 7))
     number &= _MASK
-    groups = bytearray()
-    while number > 127:
-        groups.append(number & 127 | 128)
-        number >>= 7
-    groups.append(number)
-    return bytes(groups)
+    groups = b""
+    while number > 16383:
+        groups += _LOW_GROUPS[number & 16383]
+        number >>= 14
+    return groups + _SHORT_VARINTS[number]
 
 
 @cache
 def encoder_of(cls: type) -> Encode:
     """Generate the encoder for a message class."""
-    namespace: dict[str, Any] = {"varint": varint}
+    namespace: dict[str, Any] = {"varint": varint, "short_varints": _SHORT_VARINTS, "low_groups": _LOW_GROUPS}
     lines = ["parts = []"]
     for index, spec in enumerate(fields_of(cls)):
-        namespace[f"tag{index}"] = _tag_of(spec)
         if spec.kind is Kind.MESSAGE:
             link(namespace, f"encode{index}", encoder_of, spec.of)
-        lines += [f"value = message.{spec.name}", "if value:"]
-        lines += [f"    {line}" for line in _encode_lines(spec, index)]
+        lines += [f"value = message.{spec.name}", "if value:", *_indented(_encode_lines(spec, index))]
     encode_fields: Encode = make_function(
         f"encode_{cls.__name__}", "message", [*lines, "return b''.join(parts)"], namespace
     )
     return encode_fields
+
+
+def _indented(lines: Iterable[str]) -> list[str]:
+    return [f"    {line}" for line in lines]
 
 
 def _tag_of(spec: FieldSpec) -> bytes:
@@ -95,51 +110,83 @@ def _tag_of(spec: FieldSpec) -> bytes:
     return varint(spec.number << 3 | (LENGTH if has_length else VARINT))
 
 
-def _encode_lines(spec: FieldSpec, index: int) -> Iterator[str]:
-    """Yield the source lines that append a non-zero field to ``parts``."""
-    content = {Kind.BYTES: "%s", Kind.STRING: "%s.encode('utf-8', 'replace')"}
-    if spec.kind in (*content, Kind.MESSAGE):
-        text = content.get(spec.kind, f"encode{index}(%s)")
-        if spec.repeated:
-            yield "for item in value:"
-            yield f"    data = {text % 'item'}"
-            yield f"    parts += (tag{index}, varint(len(data)), data)"
-        else:
-            yield f"data = {text % 'value'}"
-            yield f"parts += (tag{index}, varint(len(data)), data)"
-    elif spec.repeated:
-        yield "data = b''.join(map(varint, value))"
-        yield f"parts += (tag{index}, varint(len(data)), data)"
-    else:
-        yield f"parts += (tag{index}, varint(value))"
+def _encode_lines(spec: FieldSpec, index: int) -> list[str]:
+    """Return the source lines that append a non-zero field to ``parts``."""
+    content = {
+        Kind.BYTES: "%s",
+        Kind.STRING: "%s.encode('utf-8', 'replace')",
+        Kind.MESSAGE: f"encode{index}(%s)",
+    }.get(spec.kind)
+    append_tag = f"parts.append({_tag_of(spec)!r})"
+    append_data = [append_tag, "size = len(data)", f"parts.append({_VARINT_OF_SIZE})", "parts.append(data)"]
+    if content and spec.repeated:
+        return ["for item in value:", *_indented([f"data = {content % 'item'}", *append_data])]
+    if content:
+        return [f"data = {content % 'value'}", *append_data]
+    if spec.repeated:
+        return ["data = b''.join(map(varint, value))", *append_data]
+    return [append_tag, f"parts.append({_VARINT_OF_VALUE})"]
 
 
 def size_in_steps(message: Any, sizes: dict[int, int]) -> Generator[None, None, int]:
     """Compute the encoded size of a large message, yielding regularly so that other tasks can run.
 
-    The sizes of sub-messages that are not flat are stored in ``sizes`` by ``id()``, for ``encode_pieces``.
+    The sizes of large sub-messages are stored in ``sizes`` by ``id()``, for ``encode_pieces``.
     """
+    measuring = _measure(message, sizes)
+    work = 0
+    while True:
+        try:
+            work += next(measuring)
+        except StopIteration as end:
+            size: int = end.value
+            return size
+        if work >= STEP_ITEMS:
+            work = 0
+            yield
+
+
+def _measure(message: Any, sizes: dict[int, int]) -> Generator[int, None, int]:
+    """Compute a message's size. Yield the work that each part has taken, counted in list elements."""
     total = 0
     for spec in _known_fields(message.__class__):
         value = getattr(message, spec.name)
         if not value:
             continue
-        if spec.kind is not Kind.MESSAGE:
+        if spec.kind is Kind.MESSAGE and not is_flat(spec.of):
+            size_of, has_short_lists, tag = sizer_of(spec.of), _short_lists_test(spec.of), len(_tag_of(spec))
+            for item in value if spec.repeated else (value,):
+                if not has_short_lists(item) or (size := size_of(item)) > PIECE_BYTES:
+                    size = sizes[id(item)] = yield from _measure(item, sizes)
+                total += tag + varint_size(size) + size
+                yield STEP_ITEMS // STEP_MESSAGES
+        elif spec.kind is Kind.MESSAGE and spec.repeated:
+            for start in range(0, len(value), STEP_ITEMS):
+                items = value[start : start + STEP_ITEMS]
+                total += encoded_size(_with_only(message, spec, items))
+                yield len(items)
+        else:
             total += encoded_size(_with_only(message, spec, value))
-            continue
-        assert spec.of is not None
-        is_short, tag = is_flat(spec.of), len(_tag_of(spec))
-        for count, item in enumerate(value if spec.repeated else (value,), 1):
-            if is_short:
-                size = encoded_size(item)
-            else:
-                size = sizes[id(item)] = yield from size_in_steps(item, sizes)
-                if not len(sizes) % STEP_MESSAGES:
-                    yield
-            total += tag + varint_size(size) + size
-            if not count % STEP_ITEMS:
-                yield
     return total
+
+
+@cache
+def _short_lists_test(cls: type) -> Callable[[Any], bool]:
+    """Generate the function that tells whether a message's lists are all short, and hold only flat items."""
+    namespace: dict[str, Any] = {}
+    conditions = []
+    for index, spec in enumerate(fields_of(cls)):
+        field, is_nested = f"message.{spec.name}", spec.kind is Kind.MESSAGE and not is_flat(spec.of)
+        if spec.repeated:
+            conditions.append(f"len({field}) <= {0 if is_nested else SHORT_LIST_ITEMS}")
+        elif is_nested:
+            link(namespace, f"test{index}", _short_lists_test, spec.of)
+            conditions.append(f"({field} is None or test{index}({field}))")
+    line = f"return {' and '.join(conditions) or True}"
+    test: Callable[[Any], bool] = make_function(
+        f"{cls.__name__}_has_short_lists", "message", [line], namespace
+    )
+    return test
 
 
 def encode_pieces(message: Any, sizes: dict[int, int]) -> Iterator[bytes]:
@@ -148,39 +195,46 @@ def encode_pieces(message: Any, sizes: dict[int, int]) -> Iterator[bytes]:
     ``sizes`` comes from ``size_in_steps``. This consumes the message: its lists of sub-messages are emptied
     along the way, because freeing a million pairs in one step takes 30 ms.
     """
-    parts: list[bytes] = []
-    size = 0
-    for part in _parts_of(message, sizes):
-        parts.append(part)
-        size += len(part)
-        if size >= PIECE_BYTES:
-            yield b"".join(parts)
-            parts.clear()
-            size = 0
-    if parts:
-        yield b"".join(parts)
+    piece = bytearray()
+    yield from _encode_into(piece, message, sizes)
+    if piece:
+        yield _take(piece)
 
 
-def _parts_of(message: Any, sizes: dict[int, int]) -> Iterator[bytes]:
+def _encode_into(piece: bytearray, message: Any, sizes: dict[int, int]) -> Iterator[bytes]:
+    """Append a message to ``piece``. Whenever that is full, empty it and yield its content."""
     for spec in _known_fields(message.__class__):
         value = getattr(message, spec.name)
         if not value:
             continue
         if spec.kind is not Kind.MESSAGE:
-            yield encode(_with_only(message, spec, value))
+            piece += encode(_with_only(message, spec, value))
             continue
-        assert spec.of is not None
-        is_short, tag = is_flat(spec.of), _tag_of(spec)
+        encode_item, tag = encoder_of(spec.of), _tag_of(spec)
         items = value if spec.repeated else [value]
         items.reverse()
         while items:
             item = items.pop()
-            if is_short:
-                data = encode(item)
-                yield tag + varint(len(data)) + data
+            piece += tag
+            if sizes and id(item) in sizes:
+                piece += varint(sizes[id(item)])
+                yield from _encode_into(piece, item, sizes)
             else:
-                yield tag + varint(sizes[id(item)])
-                yield from _parts_of(item, sizes)
+                data = encode_item(item)
+                piece += varint(len(data))
+                if len(data) < PIECE_BYTES:
+                    piece += data
+                else:  # a piece of its own saves two copies
+                    yield _take(piece)
+                    yield data
+            if len(piece) >= PIECE_BYTES:
+                yield _take(piece)
+
+
+def _take(piece: bytearray) -> bytes:
+    content = bytes(piece)
+    piece.clear()
+    return content
 
 
 def _with_only(message: Any, spec: FieldSpec, value: Any) -> Any:
@@ -200,33 +254,96 @@ class _Bounds:
         self.parts = parts
 
 
-Read = Callable[[Any, bytes, int, int, _Bounds], int]
-"""Reads the content of a field into a message: (message, data, position, end, bounds) -> next position."""
+DecodeInto = Callable[[Any, bytes, int, int, _Bounds], None]
+"""Reads fields into a message. The arguments are the message, the data, its start and end, and the bounds."""
+
+_READ_TAG = """\
+bounds.parts -= 1
+if bounds.parts < 0:
+    raise TooManyOps(too_many_fields)
+tag = data[position]
+position += 1
+if tag > 127:
+    tag, position = read_varint(data, position - 1, end)"""
+
+_READ_SUB_MESSAGE = """\
+start, position = read_length(data, position, end)
+bounds.nesting -= 1
+if not bounds.nesting:
+    raise InvalidRequest("proto: exceeded max depth")
+value = {initial}
+decode{index}(value, data, start, position, bounds)
+bounds.nesting += 1"""
 
 
 def decode(cls: type[M], data: bytes, max_parts: int = MAX_PARTS) -> M:
     """Decode a message. Raises InvalidRequest with Go's text, and TooManyOps for more than ``max_parts``."""
     message = cls()
-    _decode_into(message, data, 0, len(data), _Bounds(max_parts))
+    decode_into = _decoder_of(cls)  # type: ignore[arg-type]  # mypy: a class is hashable
+    decode_into(message, data, 0, len(data), _Bounds(max_parts))
     return message
 
 
-def _decode_into(message: Any, data: bytes, position: int, end: int, bounds: _Bounds) -> None:
-    readers = _readers_of(message.__class__)
-    while position < end:
-        bounds.parts -= 1  # ``_count_part``, inlined
-        if bounds.parts < 0:
-            raise TooManyOps(_TOO_MANY_FIELDS)
-        tag = data[position]
-        position += 1
-        if tag > 127:
-            tag, position = _read_varint(data, position - 1, end)
-        read = readers.get(tag)
-        if read is not None:
-            position = read(message, data, position, end, bounds)
-        else:
-            _check_unknown(message.__class__, tag)
-            position = _skip_field(tag & 7, data, position, end, bounds)
+@cache
+def _decoder_of(cls: type) -> DecodeInto:
+    """Generate the decoder for a message class: a loop over the fields, with a branch for each tag."""
+    namespace: dict[str, Any] = {
+        "InvalidRequest": InvalidRequest,
+        "TooManyOps": TooManyOps,
+        "too_many_fields": _TOO_MANY_FIELDS,
+        "read_varint": _read_varint,
+        "read_length": _read_length,
+        "read_packed": _read_packed,
+        "check_unknown": _check_unknown,
+        "skip_field": _skip_field,
+    }
+    body = _READ_TAG.splitlines()
+    specs = fields_of(cls)
+    for index, spec in enumerate(specs):
+        namespace |= {f"class{index}": spec.of, f"convert{index}": _NUMBERS.get(spec.kind)}
+        if spec.kind is Kind.MESSAGE:
+            link(namespace, f"decode{index}", _decoder_of, spec.of)
+        is_number = spec.kind in _NUMBERS
+        lines = [*_read_lines(spec, index), *_store_lines(spec, specs), "continue"]
+        body += [f"if tag == {spec.number << 3 | (VARINT if is_number else LENGTH)}:", *_indented(lines)]
+        if is_number and spec.repeated:
+            body += [
+                f"if tag == {spec.number << 3 | LENGTH}:",
+                "    numbers, position = read_packed(data, position, end, bounds)",
+                f"    message.{spec.name} += map(convert{index}, numbers)",
+                "    continue",
+            ]
+    body += [
+        "check_unknown(message.__class__, tag)",
+        "position = skip_field(tag & 7, data, position, end, bounds)",
+    ]
+    decode_fields: DecodeInto = make_function(
+        f"decode_{cls.__name__}",
+        "message, data, position, end, bounds",
+        ["while position < end:", *_indented(body)],
+        namespace,
+    )
+    return decode_fields
+
+
+def _read_lines(spec: FieldSpec, index: int) -> list[str]:
+    """Return the source lines that read the content of a field into ``value``."""
+    if spec.kind is Kind.MESSAGE:
+        # As in Go, a repeated occurrence is merged into the earlier one, except in a list or a oneof.
+        earlier = "" if spec.repeated or spec.oneof else f"message.{spec.name} or "
+        return _READ_SUB_MESSAGE.format(initial=f"{earlier}class{index}()", index=index).splitlines()
+    if spec.kind in _NUMBERS:
+        return ["number, position = read_varint(data, position, end)", f"value = convert{index}(number)"]
+    to_text = ".decode('utf-8', 'replace')" if spec.kind is Kind.STRING else ""
+    return ["start, position = read_length(data, position, end)", f"value = data[start:position]{to_text}"]
+
+
+def _store_lines(spec: FieldSpec, specs: Iterable[FieldSpec]) -> list[str]:
+    """Return the source lines that store ``value`` in a field, and clear the other fields of its oneof."""
+    if spec.repeated:
+        return [f"message.{spec.name}.append(value)"]
+    others = [one for one in specs if spec.oneof and one.oneof == spec.oneof and one is not spec]
+    return [f"message.{spec.name} = value", *(f"message.{one.name} = {ZERO[one.kind]!r}" for one in others)]
 
 
 def _read_varint(data: bytes, position: int, end: int) -> tuple[int, int]:
@@ -262,98 +379,15 @@ def _read_length(data: bytes, position: int, end: int) -> tuple[int, int]:
     return start, stop
 
 
-@cache
-def _readers_of(cls: type) -> dict[int, Read]:
-    """Return the reader for each field of a class, keyed by tag."""
-    readers: dict[int, Read] = {}
-    specs = fields_of(cls)
-    for spec in specs:
-        group = [one for one in specs if spec.oneof and one.oneof == spec.oneof and one is not spec]
-        others = [(one.name, ZERO[one.kind]) for one in group]
-        if spec.kind is Kind.MESSAGE:
-            readers[spec.number << 3 | LENGTH] = _message_reader(spec, others)
-        elif spec.kind in (Kind.BYTES, Kind.STRING):
-            readers[spec.number << 3 | LENGTH] = _text_reader(spec, others)
-        else:
-            readers[spec.number << 3 | VARINT] = _number_reader(spec, others)
-            if spec.repeated:
-                readers[spec.number << 3 | LENGTH] = _packed_reader(spec)
-    return readers
-
-
-def _text_reader(spec: FieldSpec, others: list[tuple[str, Any]]) -> Read:
-    name, is_text = spec.name, spec.kind is Kind.STRING
-
-    def read(message: Any, data: bytes, position: int, end: int, bounds: _Bounds) -> int:
-        start, stop = _read_length(data, position, end)
-        value: Any = data[start:stop]
-        if is_text:
-            value = value.decode("utf-8", "replace")
-        if spec.repeated:
-            getattr(message, name).append(value)
-        else:
-            setattr(message, name, value)
-            for other, zero in others:
-                setattr(message, other, zero)
-        return stop
-
-    return read
-
-
-def _number_reader(spec: FieldSpec, others: list[tuple[str, Any]]) -> Read:
-    name, convert = spec.name, _NUMBERS[spec.kind]
-
-    def read(message: Any, data: bytes, position: int, end: int, bounds: _Bounds) -> int:
-        number, position = _read_varint(data, position, end)
-        if spec.repeated:
-            getattr(message, name).append(convert(number))
-        else:
-            setattr(message, name, convert(number))
-            for other, zero in others:
-                setattr(message, other, zero)
-        return position
-
-    return read
-
-
-def _packed_reader(spec: FieldSpec) -> Read:
-    name, convert = spec.name, _NUMBERS[spec.kind]
-
-    def read(message: Any, data: bytes, position: int, end: int, bounds: _Bounds) -> int:
-        position, stop = _read_length(data, position, end)
-        values = getattr(message, name)
-        while position < stop:
-            _count_part(bounds)
-            number, position = _read_varint(data, position, stop)
-            values.append(convert(number))
-        return stop
-
-    return read
-
-
-def _message_reader(spec: FieldSpec, others: list[tuple[str, Any]]) -> Read:
-    name, cls = spec.name, spec.of
-    assert cls is not None
-
-    def read(message: Any, data: bytes, position: int, end: int, bounds: _Bounds) -> int:
-        start, stop = _read_length(data, position, end)
-        bounds.nesting -= 1
-        if not bounds.nesting:
-            raise InvalidRequest("proto: exceeded max depth")
-        # as in Go, a repeated occurrence is merged into the earlier one, except in a oneof
-        before = None if spec.repeated or spec.oneof else getattr(message, name)
-        value = cls() if before is None else before
-        _decode_into(value, data, start, stop, bounds)
-        bounds.nesting += 1
-        if spec.repeated:
-            getattr(message, name).append(value)
-        else:
-            setattr(message, name, value)
-            for other, zero in others:
-                setattr(message, other, zero)
-        return stop
-
-    return read
+def _read_packed(data: bytes, position: int, end: int, bounds: _Bounds) -> tuple[list[int], int]:
+    """Return the numbers of a packed list, and the position after it."""
+    position, stop = _read_length(data, position, end)
+    numbers = []
+    while position < stop:
+        _count_part(bounds)
+        number, position = _read_varint(data, position, stop)
+        numbers.append(number)
+    return numbers, stop
 
 
 def _count_part(bounds: _Bounds) -> None:

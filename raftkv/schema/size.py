@@ -14,6 +14,9 @@ from raftkv.schema.codegen import link, make_function
 Size = Callable[[Any], int]
 _UINT64_MASK = (1 << 64) - 1
 
+_VARINT_BYTES = tuple((bits + 6) // 7 for bits in range(65))
+"""The size of a positive number's varint, by its bit length. A lookup is faster than a call."""
+
 
 def encoded_size(message: Any) -> int:
     """Return the size of ``message`` in protobuf, in bytes."""
@@ -30,7 +33,7 @@ def varint_size(number: int) -> int:
 @cache
 def sizer_of(cls: type) -> Size:
     """Generate the size function for a message class."""
-    namespace: dict[str, Any] = {"varint_size": varint_size}
+    namespace: dict[str, Any] = {"varint_size": varint_size, "by_bits": _VARINT_BYTES}
     lines = ["total = 0"]
     for index, spec in enumerate(fields_of(cls)):
         if spec.kind is Kind.MESSAGE:
@@ -45,8 +48,8 @@ def _size_lines(spec: FieldSpec, nested: str) -> Iterator[str]:
     tag = varint_size(spec.number << 3)
     if spec.kind in (Kind.BYTES, Kind.STRING, Kind.MESSAGE):
         content = {Kind.BYTES: "len(%s)", Kind.STRING: "len(%s.encode())"}.get(spec.kind, nested)
-        # most lengths fit into one byte, so that case is inlined
-        one = f"total += {tag + 1} + size if size < 128 else {tag} + varint_size(size) + size"
+        # most lengths fit into one byte, so that case comes first
+        one = f"total += {tag + 1} + size if size < 128 else {tag} + by_bits[size.bit_length()] + size"
         if spec.repeated:
             yield "    for item in value:"
             yield f"        size = {content % 'item'}"
@@ -57,5 +60,7 @@ def _size_lines(spec: FieldSpec, nested: str) -> Iterator[str]:
     elif spec.repeated:
         yield "    size = sum(map(varint_size, value))"
         yield f"    total += {tag} + varint_size(size) + size"
+    elif spec.kind is Kind.BOOL:
+        yield f"    total += {tag + 1}"
     else:
-        yield f"    total += {tag} + {'1' if spec.kind is Kind.BOOL else 'varint_size(value)'}"
+        yield f"    total += {tag} + (by_bits[value.bit_length()] if value > 0 else 10)"

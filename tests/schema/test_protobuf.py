@@ -2,6 +2,7 @@
 
 import itertools
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from google.protobuf.message import DecodeError
@@ -76,12 +77,13 @@ def test_encoding_matches_googles_and_round_trips(message: Any) -> None:
     assert protobuf.decode(type(message), data) == message
 
 
-@given(any_message)
-def test_encoding_in_pieces_gives_the_same_bytes(message: Any) -> None:
+@given(any_message, st.sampled_from([1, 20, protobuf.PIECE_BYTES]))
+def test_encoding_in_pieces_gives_the_same_bytes(message: Any, piece_bytes: int) -> None:
     data = protobuf.encode(message)
     sizes: dict[int, int] = {}
-    assert measured(message, sizes)[1] == len(data)
-    assert b"".join(protobuf.encode_pieces(message, sizes)) == data
+    with patch.object(protobuf, "PIECE_BYTES", piece_bytes):
+        assert measured(message, sizes)[1] == len(data)
+        assert b"".join(protobuf.encode_pieces(message, sizes)) == data
 
 
 def measured(message: Any, sizes: dict[int, int]) -> tuple[int, int]:
@@ -197,5 +199,29 @@ def test_txn_with_many_small_responses_is_encoded_in_steps_too() -> None:
     steps = len(list(protobuf.size_in_steps(response, sizes)))
     pieces = list(protobuf.encode_pieces(response, sizes))
     assert b"".join(pieces) == expected
-    assert steps >= 7200 // protobuf.STEP_MESSAGES
+    assert steps >= 60 * 60 // protobuf.STEP_MESSAGES
     assert len(pieces) > 1
+
+
+@pytest.mark.parametrize(("count", "size", "min_steps"), [(16, 10_000, 0), (10_000, 10, 5)])
+def test_large_range_in_a_nested_txn_is_encoded_lazily(count, size, min_steps) -> None:
+    found = RangeResponse(kvs=[KeyValue(b"k", value=b"v" * size) for _ in range(count)])
+    response = TxnResponse(responses=[ResponseOp(response_txn=TxnResponse(responses=[ResponseOp(found)]))])
+    expected, sizes = protobuf.encode(response), dict[int, int]()
+    assert len(list(protobuf.size_in_steps(response, sizes))) >= min_steps
+    pieces = protobuf.encode_pieces(response, sizes)
+    first = next(pieces)
+    assert len(first) < 2 * protobuf.PIECE_BYTES and len(found.kvs) > count // 2
+    assert first + b"".join(pieces) == expected
+
+
+def test_numbers_and_lengths_around_each_power_of_two_match_googles() -> None:
+    numbers = [2**bits + step for bits in range(63) for step in (-1, 0, 1)]
+    pairs = [KeyValue(create_revision=number, lease=-number) for number in (*numbers, 2**63 - 1)]
+    pairs += [KeyValue(value=b"v" * size) for size in numbers if size < 2**22]
+    pairs += [KeyValue(version=number) for number in range(0, 2**17, 127)]
+    response = RangeResponse(ResponseHeader(cluster_id=2**64 - 1), pairs)
+    expected, sizes = to_google(response).SerializeToString(deterministic=True), dict[int, int]()
+    assert protobuf.encode(response) == expected and protobuf.decode(RangeResponse, expected) == response
+    assert measured(response, sizes)[1] == encoded_size(response) == len(expected)
+    assert b"".join(protobuf.encode_pieces(response, sizes)) == expected

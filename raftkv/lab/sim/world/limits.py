@@ -138,6 +138,8 @@ LIMITS = {
     "watch-bytes": Limit((2000, 8000), flag="max_watch_bytes"),
     "overdue-rpcs": Limit((1, 2), "node.leader_rpc:MAX_OVERDUE_RPCS"),
     "in-flight-queries": Limit((1, 2), "node.leader_rpc:MAX_IN_FLIGHT_QUERIES"),
+    "small-response-items": Limit((1, 2), "api.grpc.calls:SMALL_RESPONSE_ITEMS"),
+    "held-list-bytes": Limit((1, 200), "api.grpc.long_responses:MAX_HELD_BYTES"),
 }
 """The limits by the name of their scenario option. The value 0 keeps the default."""
 

@@ -6,10 +6,9 @@ The simulator enters here, so this module must not import aiohttp or hpack, even
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping
+from collections.abc import AsyncGenerator, Iterable, Mapping
 from contextlib import aclosing
 from functools import partial
-from itertools import chain
 from typing import Any, Final
 
 from raftkv.errors import InvalidRequest, RaftKvError
@@ -21,6 +20,7 @@ from raftkv.server.api.call_metrics import VERSION_HEADER, Call, is_overloaded
 from raftkv.server.api.call_options import CallOptions, address_of, check_deadline, options_of
 from raftkv.server.api.decoding import PARTS_PER_OPERATION, Budgets, RequestDecoder, decode_small
 from raftkv.server.api.grpc import replies
+from raftkv.server.api.grpc.long_responses import LongResponses
 from raftkv.server.api.grpc.message_reader import ENCODINGS, Compressed, MessageReader, decompress, prefix
 from raftkv.server.api.grpc.receivers import Running, StreamCall, UnaryCall, report_bug, start_task
 from raftkv.server.api.grpc.sender import Sender
@@ -48,7 +48,6 @@ from raftkv.server.api.stream_scope import ClientGone, stream_scope
 from raftkv.server.auth.principal import acting_as
 from raftkv.server.node.node import Node
 from raftkv.server.node.renewals import MAX_BATCH_LEASES
-from raftkv.server.runtime.scheduler import Scheduler
 from raftkv.server.service.checks import MESSAGE_OVERHEAD_BYTES, NEEDS_NO_TOKEN
 
 METADATA: Final = {
@@ -78,6 +77,7 @@ class GrpcCalls:
         self._write_seconds = node.config.max_write_seconds
         self._max_parts = max(protobuf.MAX_PARTS, PARTS_PER_OPERATION * node.config.max_txn_ops)
         self._decoder = RequestDecoder(node.scheduler, budgets.calls, self._max_parts)
+        self._long_responses = LongResponses(node.scheduler, self._write_seconds)
         self.watch_messages = WatchMessages(lambda: node.machine.store, self._limit)
         self.methods = routes.by_grpc_path
         self._services = {path.split("/")[1] for path in self.methods}
@@ -135,7 +135,7 @@ class GrpcCalls:
         try:
             unsent = self._send_now(call, stream, done.result(), is_small=True)
             if unsent is not None:
-                receiver.running = start_task(partial(self._send_in_pieces, call), stream, unsent)
+                receiver.running = start_task(partial(self._long_responses.send, call), stream, unsent)
         except (RaftKvError, TimeoutError) as error:
             stream.end(replies.trailers_only(call.reject(error)))
         except asyncio.CancelledError:
@@ -167,7 +167,7 @@ class GrpcCalls:
                 return
             unsent = self._send_now(call, stream, response, is_small=is_small)
             if unsent is not None:
-                await self._send_in_pieces(call, stream, unsent)
+                await self._long_responses.send(call, stream, unsent)
 
     def _send_now(self, call: Call, stream: Stream, response: object, *, is_small: bool) -> object | None:
         """Send a response if that needs no waiting. Else return it, as bytes if it has been encoded.
@@ -182,17 +182,6 @@ class GrpcCalls:
         size = len(message)
         call.count_response(size)
         return None if stream.answer(replies.HEADERS, prefix(size) + message, replies.OK) else message
-
-    async def _send_in_pieces(self, call: Call, stream: Stream, response: object) -> None:
-        """Send what ``_send_now`` has returned."""
-        if isinstance(response, bytes):
-            size, pieces = len(response), iter((response,))
-        else:
-            size, pieces = await _in_pieces(response, self._node.scheduler)
-            call.count_response(size)
-        stream.begin(replies.HEADERS)
-        await stream.send(chain((prefix(size),), pieces), self._write_seconds, self._node.scheduler.next)
-        stream.end(replies.OK)
 
     async def _decode(self, route: AnyRoute, data: bytes | RaftKvError, stream: Stream) -> Any:
         """Decompress and decode a request, or raise ``data`` if it is an error."""
@@ -299,18 +288,6 @@ class GrpcCalls:
         if isinstance(response, list):
             return self.watch_messages.messages(response)
         return ([protobuf.encode(response)],)
-
-
-async def _in_pieces(response: Any, scheduler: Scheduler) -> tuple[int, Iterator[bytes]]:
-    """Return the size of a large response, and an iterator that encodes it lazily."""
-    sizes: dict[int, int] = {}
-    steps = protobuf.size_in_steps(response, sizes)
-    while True:
-        try:
-            next(steps)
-        except StopIteration as end:
-            return end.value, protobuf.encode_pieces(response, sizes)
-        await scheduler.next()
 
 
 def _rejecting(status: Status) -> StartCall:

@@ -1,0 +1,77 @@
+"""Sending of the unary gRPC responses that do not fit into one frame or have many items.
+
+gRPC sends a message's size before its content. So a response with many items is first measured, and then
+encoded piece by piece as the client reads it. A client that does not read holds no second copy of it.
+
+A list of moderate size is encoded in one pass instead, which takes less CPU time. Its bytes are held
+until the client has read them, so all such lists share a budget.
+"""
+
+from collections.abc import Iterable
+from itertools import chain
+from typing import Final
+
+from raftkv.schema import protobuf
+from raftkv.schema.kv import RangeResponse
+from raftkv.server.api.call_metrics import Call
+from raftkv.server.api.grpc import replies
+from raftkv.server.api.grpc.message_reader import prefix
+from raftkv.server.api.grpc.stream import YIELD_AFTER_BYTES, Stream
+from raftkv.server.runtime.scheduler import Scheduler
+
+MAX_ONE_PASS_KEYS: Final = 1000
+MAX_ONE_PASS_BYTES: Final = 256 * 1024
+"""A list within both limits, counting its keys and values, is encoded in one pass of at most about 2 ms."""
+
+MAX_HELD_BYTES: Final = 6 * 1024 * 1024
+"""Budget for the encoded lists that a member is still sending. Beyond it, a list is encoded in pieces."""
+
+
+class LongResponses:
+    """Sender of one member's long responses. A client must read some of one every ``write_seconds``."""
+
+    def __init__(self, scheduler: Scheduler, write_seconds: float) -> None:
+        self._scheduler = scheduler
+        self._write_seconds = write_seconds
+        self._held_bytes = 0
+
+    async def send(self, call: Call, stream: Stream, response: object) -> None:
+        """Send a response, which this consumes, and end the stream. Raises ClientGone.
+
+        A response with few items comes as bytes, and is already counted in the metrics.
+        """
+        pieces: Iterable[bytes]
+        held = 0
+        if isinstance(response, bytes):
+            size, pieces = len(response), (response,)
+        elif type(response) is RangeResponse and (message := await self._in_one_pass(response)):
+            size = held = len(message)
+            pieces = (message,)
+            call.count_response(size)
+        else:
+            sizes: dict[int, int] = {}
+            size = await self._scheduler.run(protobuf.size_in_steps(response, sizes))
+            pieces = protobuf.encode_pieces(response, sizes)
+            call.count_response(size)
+        self._held_bytes += held
+        try:
+            stream.begin(replies.HEADERS)
+            await stream.send(chain((prefix(size),), pieces), self._write_seconds, self._scheduler.next)
+        finally:
+            self._held_bytes -= held
+        stream.end(replies.OK)
+
+    async def _in_one_pass(self, response: RangeResponse) -> bytes | None:
+        """Return the encoding of a list, or None if the list is too large or the budget is used up."""
+        if len(response.kvs) > MAX_ONE_PASS_KEYS:
+            return None
+        content_bytes = sum([len(pair.key) + len(pair.value) for pair in response.kvs])
+        if content_bytes > MAX_ONE_PASS_BYTES:
+            return None
+        if content_bytes > YIELD_AFTER_BYTES:  # in pieces, such a list would make way for small requests too
+            await self._scheduler.next()
+        if self._held_bytes + content_bytes > MAX_HELD_BYTES:
+            return None
+        message = protobuf.encode(response)
+        response.kvs.clear()
+        return message
