@@ -40,7 +40,7 @@ from raftkv.server.service.header import fill_header, new_header
 from raftkv.server.service.txn_cost import Cost, check_keys, estimate_cost
 from raftkv.server.state.auth.permissions import check_request
 from raftkv.server.state.mvcc import validate
-from raftkv.server.state.mvcc.range import RangeScan
+from raftkv.server.state.mvcc.range import RangeScan, is_lookup
 from raftkv.server.state.mvcc.slicing import finish
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.txn import OpenTxn, is_read_only, is_serializable, plan_txn
@@ -219,8 +219,11 @@ class KvService:
             is_large = self._node.machine.is_large(request, RANGE_SLICE_KEYS)
             plan = await self._node.scheduler.run(planning) if is_large else finish(planning)
             response = TxnResponse(ResponseHeader(revision=revision), plan.succeeded)
-            # Open all ranges before reading any: one that is compacted fails the whole txn.
             reads = [op.request_range for op in plan.operations if op.request_range is not None]
+            if store.revision == revision and all(map(is_lookup, reads)):  # the common case needs no scans
+                response.responses = [ResponseOp(response_range=store.range(read)) for read in reads]
+                return response
+            # Open all ranges before reading any: one that is compacted fails the whole txn.
             scans = [pinned.enter_context(store.open_range_as_of(read, revision)) for read in reads]
             for scan in scans:
                 response.responses.append(ResponseOp(response_range=await self._read_in_slices(scan)))

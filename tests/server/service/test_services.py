@@ -156,6 +156,43 @@ async def test_a_read_only_txn_gives_the_same_response_as_an_applied_one(
     assert served == applied
 
 
+async def test_a_txn_of_single_keys_gives_the_same_response_as_scans(kv: KvService, node: FakeNode) -> None:
+    await kv.put(PutRequest(b"a", b"1"))
+    await kv.put(PutRequest(b"deleted", b"2"))
+    await kv.delete_range(DeleteRangeRequest(b"deleted"))
+    options = (
+        {},
+        {"keys_only": True},
+        {"count_only": True},
+        {"limit": 1},
+        {"sort_order": 2},
+        {"revision": -1},
+    )
+    lookups = [RangeRequest(key, **more) for key in (b"a", b"deleted", b"missing") for more in options]
+    alone, beside_a_range = (
+        await kv.txn(reads(*lookups)),
+        await kv.txn(reads(*lookups, RangeRequest(b"a", b"b"))),
+    )
+    assert alone.responses == beside_a_range.responses[:-1]
+    assert node.machine.store.readers == 0
+
+
+async def test_a_read_only_txn_does_not_see_a_write_during_its_compares(kv, node, monkeypatch):
+    monkeypatch.setattr("raftkv.server.service.kv.RANGE_SLICE_KEYS", 1)
+    for key in (b"a", b"b", b"c"):
+        await kv.put(PutRequest(key, b"old"))
+
+    async def write_between_slices():
+        await kv.put(PutRequest(b"a", b"new"))
+
+    monkeypatch.setattr(node.scheduler, "next", write_between_slices)
+    txn = reads(RangeRequest(b"a"))
+    txn.compare = [Compare(key=b"a", range_end=b"z", version=1)]
+    response = await kv.txn(txn)
+    assert response.header.revision == 4 < node.machine.store.revision
+    assert response.responses[0].response_range.kvs[0].value == b"old"
+
+
 @pytest.mark.parametrize(
     "op",
     [
