@@ -211,8 +211,9 @@ def test_large_range_in_a_nested_txn_is_encoded_lazily(count, size, min_steps) -
     assert len(list(protobuf.size_in_steps(response, sizes))) >= min_steps
     pieces = protobuf.encode_pieces(response, sizes)
     first = next(pieces)
-    assert len(first) < 2 * protobuf.PIECE_BYTES and len(found.kvs) > count // 2
-    assert first + b"".join(pieces) == expected
+    assert len(found.kvs) > count // 2
+    encoded = [first, *pieces]
+    assert b"".join(encoded) == expected and max(map(len, encoded)) < 2 * protobuf.PIECE_BYTES
 
 
 def test_numbers_and_lengths_around_each_power_of_two_match_googles() -> None:
