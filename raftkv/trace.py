@@ -512,14 +512,16 @@ def _describe_alarm(event: AlarmRaised | AlarmCleared, name: Callable[[int], str
             return f"{alarm} is cleared"
         case AlarmRaised(alarm="NOSPACE"):
             return (
-                f"{alarm} is raised: the cluster refuses writes that add data. To get below the quota, "
-                "delete the keys that you do not need. Then run raftkv compaction REVISION with the current "
-                "revision, raftkv defrag --cluster, and raftkv alarm disarm"
+                f"{alarm} is raised: the cluster refuses writes that add data. To free space, delete any "
+                "keys that you do not need, run raftkv compaction with the revision from raftkv endpoint "
+                "status --json, and run raftkv defrag --cluster. Or restart each member with a larger "
+                "--quota-backend-bytes. Then run raftkv alarm disarm"
             )
         case AlarmRaised():
             return (
-                f"{alarm} is raised: the cluster refuses all writes. Run raftkv endpoint hashkv --cluster, "
-                "replace the member whose hash differs, and run raftkv alarm disarm"
+                f"{alarm} is raised: the cluster refuses all writes. Run raftkv endpoint hashkv --cluster. "
+                "Replace the member whose hash differs from the majority's at the same revision, but keep "
+                "its data directory. Then run raftkv alarm disarm"
             )
 
 
