@@ -77,7 +77,11 @@ class Workspace:
 
     def noted(self, lesson: Lesson, field: str) -> int:
         """Return a numeric field of an exercise from ``learn.json``, or 0 if it is not set."""
-        return int(self._read().get(lesson.name, {}).get(field, 0))
+        value = self._read().get(lesson.name, {}).get(field, 0)
+        try:
+            return int(value)
+        except (TypeError, ValueError):
+            raise self._damaged(f"the field {field} of {lesson.name} is not a number") from None
 
     def with_twist(self, lesson: Lesson) -> Lesson:
         """Return the exercise with the twist that ``learn.json`` records for it, if any."""
@@ -96,10 +100,13 @@ class Workspace:
         try:
             return _parse_progress(decode(self._progress_file.read_bytes()))
         except ValueError as error:
-            raise ConfigError(
-                f"cannot read {self._progress_file}: {error}. Repair it, or delete it. It holds only your "
-                "progress and your choice of a twist, not your answers"
-            ) from None
+            raise self._damaged(str(error)) from None
+
+    def _damaged(self, cause: str) -> ConfigError:
+        return ConfigError(
+            f"cannot read {self._progress_file}: {cause}. Repair it, or delete it. It holds only your "
+            "progress and your choice of a twist, not your answers"
+        )
 
 
 def _parse_progress(text: str) -> dict[str, dict[str, Any]]:

@@ -99,6 +99,12 @@ def test_a_damaged_progress_file_is_named_and_kept(content, cause, workspace, ca
     assert {file: file.read_bytes() for file in workspace.iterdir()} == before
 
 
+def test_a_field_of_the_progress_file_that_is_no_number_is_named(workspace, capsys):
+    (workspace / "learn.json").write_text('{"ex00_tape": {"passed": null}}')
+    assert main(["learn", "list"]) == 2
+    assert "learn.json: the field passed of ex00_tape" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_a_progress_file_from_an_editor_is_read(encoding, workspace, capsys):
     (workspace / "learn.json").write_text('{"name": "Anna",\r\n"ex00_tape": {"passed": true}}', encoding)

@@ -20,6 +20,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from types import CodeType
+from typing import Any
 
 GUARD = """\
 try:
@@ -27,6 +28,15 @@ try:
 except Exception:
     {name} = {text!r}
 """
+
+GENERIC_GUARD = """\
+try:
+    def {name}[{type_parameters}]() -> [{text}]: ...
+except Exception:
+    {name} = None
+"""
+"""The type parameters of ``def first[T](...)`` exist only in its signature. So the guard tries an annotation
+in a function with the same type parameters, and the signature evaluates it again if that has worked."""
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -77,15 +87,20 @@ def _guarded(statement: ast.stmt, scope: ast.AST) -> list[ast.stmt]:
     for number, (node, field) in enumerate(_annotation_fields(statement, scope)):
         name = f"__annotation_{number}__"  # an Enum would take any other form of name for a member
         text = ast.unparse(getattr(node, field))
-        before += _parse_at(statement, GUARD.format(name=name, text=text))
-        after += _parse_at(statement, f"del {name}")
-        setattr(node, field, ast.copy_location(ast.Name(name, ast.Load()), statement))
+        if type_parameters := ", ".join(map(ast.unparse, getattr(statement, "type_params", ()))):
+            guard = GENERIC_GUARD.format(name=name, type_parameters=type_parameters, text=text)
+            annotation = f"[{text}][0] if {name} else {text!r}"
+        else:
+            guard, annotation = GUARD.format(name=name, text=text), name
+        before += _parse_at(statement, guard, "exec").body
+        after += _parse_at(statement, f"del {name}", "exec").body
+        setattr(node, field, _parse_at(statement, annotation, "eval").body)
     return [*before, statement, *after]
 
 
-def _parse_at(place: ast.stmt, source: str) -> list[ast.stmt]:
-    """Parse statements, and give them the position of ``place``."""
-    tree = ast.parse(source)
+def _parse_at(place: ast.stmt, source: str, mode: str) -> Any:
+    """Like ``ast.parse``, and give all nodes the position of ``place``."""
+    tree = ast.parse(source, mode=mode)
     for node in ast.walk(tree):
         ast.copy_location(node, place)
-    return tree.body
+    return tree

@@ -53,7 +53,7 @@ ALLOWED = frozenset(
 SETTABLE = frozenset(
     ("__bases__", "__class__", "__defaults__", "__doc__", "__module__", "__name__", "__qualname__")
 )
-"""Attributes that dataclasses and named tuples set, and whose assignment Python reports to audit hooks."""
+"""Attributes that Python sets for dataclasses, named tuples and annotations, and reports to audit hooks."""
 
 LATE_IMPORTS = ("_ast_unparse", "_sha2", "_suggestions", "urllib.parse")
 """Modules that newer Pythons import only at first use, which the lock-down would forbid.

@@ -94,6 +94,8 @@ def list_uploads(source: Path) -> list[Upload]:
     parts = (_decoded(os.fsencode(source.name)),)
     if source.is_dir():
         uploads = list(_directory(source, ()))
+    elif not source.exists():
+        raise ConfigError(f"there is no {source}; give a directory, a zip archive or an answer")
     elif not source.is_file():
         raise ConfigError(f"{source} is not a directory or zip archive with submissions")
     elif _is_zip(source.name) or is_zipfile(source):

@@ -217,7 +217,7 @@ def _loaded(source: str, path: Path) -> Answer:
     try:
         answer = run_code(compile_leniently(source, str(path)), path)
     except SyntaxError as error:
-        detail = f"SyntaxError: {error.msg}: {(error.text or '').strip()}".removesuffix(": ")
+        detail = f"{type(error).__name__}: {error.msg}: {(error.text or '').strip()}".removesuffix(": ")
         raise Broken(LOADS, detail, f"{path.name}:{error.lineno or 1}") from None
     except ValueError as error:
         raise Broken(LOADS, described(error), place_of(error, path)) from None

@@ -1,6 +1,6 @@
 """An answer from the browser's Python keeps its points on the grader's, or the result names that version.
 
-CI runs this file on the oldest Python, on the browser's, and on the newest.
+CI runs this file on the oldest Python, on the browser's, and on the newest. On 3.12 it runs one test.
 """
 
 import json
@@ -84,6 +84,15 @@ POSTPONED = (
     "from __future__ import annotations\ndef f(a: int): ...\nassert f.__annotations__ == {'a': 'int'}\n"
 )
 
+GENERIC = """\
+class Queue[K]:
+    Size = int
+    def first[T: Missing, *Ts](self, a: T, b: Size, c: K, *d: *Ts) -> T: ...
+    def last[T](self, a: Optional[T]) -> Queue[T]: ...
+found, (T, Ts) = Queue.first.__annotations__, Queue.first.__type_params__
+assert list(found.values()) == [T, int, *Queue.__type_params__, *Ts, T]
+"""
+
 LATE_IMPORTS = """\
 random.Random("text").random(), ast.unparse(ast.parse("a")), collections.Counter("ab").most_common(1)
 import urllib.parse
@@ -103,6 +112,8 @@ def test_right_answers_from_other_pythons_get_their_points(tmp_path):
         "imports": IMPORTS + LATE_IMPORTS,
         "deep": f"total = {' + '.join(['len([])'] * 1200)}\n",
     }
+    if sys.version_info >= (3, 12):
+        starts["generic"] = GENERIC
     grades = grades_of(tmp_path, 0, {name: start + lessons()[0].answer for name, start in starts.items()})
     assert {name: one.why for name, one in grades.items()} == dict.fromkeys(starts, "")
     assert stop_warnings(list(grades.values())) == []
@@ -132,11 +143,12 @@ def test_ordinary_mistakes_are_reported_with_their_line_and_no_warning(tmp_path)
         "default": "def newest(entry: Missing = missing): ...\n" + right,
         "stub": lessons()[2].stub.read_text(encoding="utf-8"),
         "empty": "",
+        "indent": "x = 1\n  y = 2\n",
     }
     grades = grades_of(tmp_path, 2, mistakes)
     assert {name: one.rule for name, one in grades.items()} == {
         **dict.fromkeys(("attribute", "name", "default"), "no_exception"),
-        **{"stub": "written", "empty": "file_loads"},
+        **{"stub": "written", "empty": "file_loads", "indent": "file_loads"},
     }
     assert "no attribute 'votedfor'" in grades["attribute"].why and "'missing'" in grades["default"].why
     assert grades["attribute"].place.startswith(f"ex02_vote.py:{line} ")

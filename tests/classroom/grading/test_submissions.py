@@ -430,6 +430,11 @@ def test_another_single_file_is_refused_with_the_cause(name, cause, tmp_path, ca
     assert cause in capsys.readouterr().err
 
 
+def test_a_missing_file_is_called_missing(tmp_path, capsys):
+    assert main(["grade", str(tmp_path / VOTE)]) == 2
+    assert f"there is no {tmp_path / VOTE}" in capsys.readouterr().err
+
+
 def test_an_archive_is_recognized_under_any_name(tmp_path):
     (tmp_path / VOTE).write_bytes(zipped({f"anna/{VOTE}": "a", f"bert/{VOTE}": "b"}))
     assert [one.id for one in read_class(tmp_path / VOTE, None).students] == ["anna", "bert"]

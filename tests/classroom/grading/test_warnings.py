@@ -187,7 +187,7 @@ def test_the_sandbox_discards_a_log_file(tmp_path):
 def test_an_import_in_a_method_is_named_to_the_student_and_the_teacher(tmp_path, monkeypatch, capsys):
     right = lessons()[2].answer
     importing = right.replace("free = ", "import csv\n        free = ")
-    answers = {"anna": importing, "bert": f"{right}import os\nos.getenv('A')\n", "cleo": "x = ("}
+    answers = {"anna": importing, "bert": f"{right}import os\nos.getenv('A')\n", "cleo": "x = 1"}
     hand_in(tmp_path / "class", answers)
     monkeypatch.chdir(tmp_path / "class/anna")
     assert main(["learn", "check", "2"]) == 0
