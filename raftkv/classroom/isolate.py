@@ -21,8 +21,8 @@ from raftkv.classroom.script import no_breakpoint
 from raftkv.platform import isolation
 
 OUT_OF_FILES = (
-    "too many files are open. A check creates thousands of objects of your class, so do not open a file or "
-    "create a logging.FileHandler in __init__ or another method. Do that once, at module level."
+    "too many files are open. A check creates thousands of objects of your class, so do not open a file in "
+    "__init__ or another method. For a log, create one logging.FileHandler at module level."
 )
 
 
