@@ -70,6 +70,18 @@ def raftkv(python):
     return lambda *arguments, **options: python("-m", "raftkv", *arguments, **options)
 
 
+def test_an_exit_while_threads_start_prints_nothing(python):
+    """Without ``wine_sitecustomize.py``, Wine prints an error in about one of five such exits."""
+    program = """
+import _thread, os, time
+for _ in range(30):
+    _thread.start_new_thread(time.sleep, (60,))
+os._exit(3)
+"""
+    for _ in range(20):
+        assert python("-c", program, code=3) == ""
+
+
 def test_a_right_a_wrong_and_an_endless_answer(raftkv, home):
     assert "-m raftkv learn check 2" in raftkv("learn", "start", "2"), "the script raftkv is not on PATH"
     file, right = home / "ex02_vote.py", lessons()[2].answer

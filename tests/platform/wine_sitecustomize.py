@@ -1,11 +1,17 @@
-"""Workaround for a fault of Wine 8. The Windows Python of the tests imports this file as ``sitecustomize``.
+"""Workarounds for two faults of Wine 8. The tests' Windows Python imports this file as ``sitecustomize``.
 
 Wine refuses a non-blocking ``send`` while another thread's ``send`` on that socket has not returned, even if
 the other thread's bytes have already been read. Threads wake an asyncio loop by sending a byte to a socket
 pair, and asyncio takes a refusal to mean that unread bytes will wake the loop anyway. So a loop without
 timers, such as that of a member which starts or stops, would sleep forever.
+
+Wine closes a process's socket to ``wineserver`` just before the process exits. A thread that is still
+starting then fails to use that socket, and prints "wine client error: sendmsg". A child of ``isolation.run``
+can exit at such a moment, because every restart of ``faulthandler``'s timer starts a thread.
 """
 
+import _winapi
+import os
 import socket
 import threading
 
@@ -29,4 +35,10 @@ def serial_socketpair(*arguments, **options):
     return tuple(SerialSocket(end.family, end.type, end.proto, end.detach()) for end in pair)
 
 
+def terminate(code):
+    """End this process as ``os._exit`` does, but without first closing the socket to ``wineserver``."""
+    _winapi.TerminateProcess(_winapi.GetCurrentProcess(), code)
+
+
 socket.socketpair = serial_socketpair
+os._exit = terminate
