@@ -140,6 +140,8 @@ def test_ordinary_mistakes_are_reported_with_their_line_and_no_warning(tmp_path)
     mistakes = {
         "attribute": right.replace("free = ", "free = self.votedfor or "),
         "name": right.replace("free = ", "free = reqest or "),
+        "function": "import math\n" + right.replace("free = ", "free = math.flor(1) and "),
+        "class": "import collections\ncollections.OrderDict()\n" + right,
         "default": "def newest(entry: Missing = missing): ...\n" + right,
         "stub": lessons()[2].stub.read_text(encoding="utf-8"),
         "empty": "",
@@ -147,7 +149,7 @@ def test_ordinary_mistakes_are_reported_with_their_line_and_no_warning(tmp_path)
     }
     grades = grades_of(tmp_path, 2, mistakes)
     assert {name: one.rule for name, one in grades.items()} == {
-        **dict.fromkeys(("attribute", "name", "default"), "no_exception"),
+        **dict.fromkeys(("attribute", "name", "function", "class", "default"), "no_exception"),
         **{"stub": "written", "empty": "file_loads", "indent": "file_loads"},
     }
     assert "no attribute 'votedfor'" in grades["attribute"].why and "'missing'" in grades["default"].why
@@ -171,6 +173,14 @@ def test_newer_syntax_and_names_are_reported_with_the_graders_python(number, tmp
         (warning,) = stop_warnings([result])
         for text in (warning, explained(result)):
             assert PYTHON in text and f"{error}: " in text and f"{lessons()[number].name}.py:2" in text
+
+
+def test_a_new_name_that_resembles_an_old_one_is_no_misspelling(tmp_path):
+    added_in = {"random.binomialvariate": (3, 12), "typing.TypeIs": (3, 13), "heapq.heapify_max": (3, 14)}
+    answers = {name: f"import heapq, random, typing\n{name}\n{lessons()[0].answer}" for name in added_in}
+    grades = grades_of(tmp_path, 0, answers)
+    warned = {name for name, one in grades.items() if stop_warnings([one])}
+    assert warned == {name for name, version in added_in.items() if sys.version_info < version}
 
 
 def test_the_teachers_page_and_a_kit_name_the_python_for_an_import_in_a_method(tmp_path, capsys):
