@@ -176,7 +176,9 @@ def test_the_sandbox_stops_exactly_the_answers_that_got_a_warning(tmp_path):
 @pytest.mark.slow
 def test_the_sandbox_discards_a_log_file(tmp_path):
     log = tmp_path / "debug.log"
-    more_than_the_memory = f"for _ in range({MEMORY_BYTES >> 20}): stream.write('x' * (1 << 20))"
+    # Small writes reuse their memory. With large ones, page faults would use up the CPU time for loading.
+    size = 32 << 10
+    more_than_the_memory = f"for _ in range({MEMORY_BYTES // size}): stream.write('x' * {size})"
     lines = f"{LOG_FILES}stream = FileHandler({str(log)!r}).stream\n{more_than_the_memory}"
     (result,) = grade(hand_in(tmp_path, {"anna": quiz(lines)}, "ex00_tape.py"), [0], "salt", 1)
     assert result.is_right, result.why
