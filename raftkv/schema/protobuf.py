@@ -28,7 +28,7 @@ _TOO_MANY_FIELDS = f"{MAX_PARTS} fields in one request, or more with a higher --
 STEP_ITEMS = 2000
 """List elements measured before yielding to the event loop: about 1 ms."""
 
-STEP_MESSAGES = 200
+STEP_MESSAGES = 100
 """Sub-messages with nested content, such as the operations of txns, measured in one step."""
 
 SHORT_LIST_ITEMS = 16
@@ -36,6 +36,12 @@ SHORT_LIST_ITEMS = 16
 
 PIECE_BYTES = 16 * 1024
 """Approximate size of each piece that ``encode_pieces`` yields."""
+
+OWN_PIECE_BYTES = 2 * 1024
+"""Size from which a sub-message with nested content is a piece of its own.
+
+It would otherwise overfill a piece, which a client that does not read keeps in memory.
+"""
 
 VARINT, FIXED64, LENGTH, START_GROUP, END_GROUP, FIXED32 = range(6)
 """The wire types."""
@@ -211,6 +217,7 @@ def _encode_into(piece: bytearray, message: Any, sizes: dict[int, int]) -> Itera
             piece += encode(_with_only(message, spec, value))
             continue
         encode_item, tag = encoder_of(spec.of), _tag_of(spec)
+        own_piece_bytes = PIECE_BYTES if is_flat(spec.of) else OWN_PIECE_BYTES
         items = value if spec.repeated else [value]
         items.reverse()
         while items:
@@ -222,7 +229,7 @@ def _encode_into(piece: bytearray, message: Any, sizes: dict[int, int]) -> Itera
             else:
                 data = encode_item(item)
                 piece += varint(len(data))
-                if len(data) < PIECE_BYTES:
+                if len(data) < own_piece_bytes:
                     piece += data
                 else:  # a piece of its own saves two copies
                     yield _take(piece)

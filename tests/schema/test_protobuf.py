@@ -216,6 +216,16 @@ def test_large_range_in_a_nested_txn_is_encoded_lazily(count, size, min_steps) -
     assert b"".join(encoded) == expected and max(map(len, encoded)) < 2 * protobuf.PIECE_BYTES
 
 
+@pytest.mark.parametrize("size", [100, 450, 950])
+def test_short_lists_in_a_txn_do_not_overfill_a_piece(size) -> None:
+    ranges = [RangeResponse(kvs=[KeyValue(b"k", value=b"v" * size) for _ in range(16)]) for _ in range(12)]
+    response, sizes = TxnResponse(responses=list(map(ResponseOp, ranges))), dict[int, int]()
+    expected = protobuf.encode(response)
+    measured(response, sizes)
+    pieces = list(protobuf.encode_pieces(response, sizes))
+    assert b"".join(pieces) == expected and max(map(len, pieces)) < 1.25 * protobuf.PIECE_BYTES
+
+
 def test_numbers_and_lengths_around_each_power_of_two_match_googles() -> None:
     numbers = [2**bits + step for bits in range(63) for step in (-1, 0, 1)]
     pairs = [KeyValue(create_revision=number, lease=-number) for number in (*numbers, 2**63 - 1)]

@@ -12,7 +12,7 @@ from itertools import chain
 from typing import Final
 
 from raftkv.schema import protobuf
-from raftkv.schema.kv import RangeResponse
+from raftkv.schema.kv import RangeResponse, TxnResponse
 from raftkv.server.api.call_metrics import Call
 from raftkv.server.api.grpc import replies
 from raftkv.server.api.grpc.message_reader import prefix
@@ -49,6 +49,8 @@ class LongResponses:
             pieces = (message,)
             call.count_response(size)
         else:
+            if type(response) is TxnResponse and len(response.responses) >= protobuf.STEP_MESSAGES:
+                await self._scheduler.next()  # so that the first step backs off for small requests too
             sizes: dict[int, int] = {}
             size = await self._scheduler.run(protobuf.size_in_steps(response, sizes))
             pieces = protobuf.encode_pieces(response, sizes)

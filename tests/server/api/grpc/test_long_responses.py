@@ -1,12 +1,12 @@
 """A list has the same bytes in one pass and in pieces, and clients that do not read hold little memory."""
 
 import asyncio
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from raftkv.schema import protobuf
-from raftkv.schema.kv import KeyValue, RangeResponse, ResponseHeader
+from raftkv.schema.kv import KeyValue, PutResponse, RangeResponse, ResponseHeader, ResponseOp, TxnResponse
 from raftkv.server.api.grpc import long_responses
 from raftkv.server.api.grpc.long_responses import MAX_ONE_PASS_BYTES, MAX_ONE_PASS_KEYS, LongResponses
 from raftkv.server.api.grpc.message_reader import prefix
@@ -86,4 +86,14 @@ async def test_unread_lists_share_a_budget_until_their_calls_end(ending, schedul
 async def test_a_long_list_waits_for_its_turn(size, turns, scheduler):
     scheduler.turn = Mock(wraps=scheduler.turn)
     await Reader(LongResponses(scheduler, 5), size=size).read()
+    assert scheduler.turn.call_count == turns
+
+
+@pytest.mark.parametrize(("puts", "is_nested", "turns"), [(64, False, 0), (128, False, 2), (128, True, 1)])
+async def test_a_long_txn_waits_for_its_turns(puts, is_nested, turns, scheduler):
+    response = TxnResponse(responses=[ResponseOp(response_put=PutResponse()) for _ in range(puts)])
+    if is_nested:
+        response = TxnResponse(responses=[ResponseOp(response_txn=response)])
+    scheduler.turn = Mock(wraps=scheduler.turn)
+    await LongResponses(scheduler, 5).send(Mock(), Mock(send=AsyncMock()), response)
     assert scheduler.turn.call_count == turns
