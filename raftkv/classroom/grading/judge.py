@@ -9,21 +9,19 @@ import sys
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from concurrent.futures import ProcessPoolExecutor
-from difflib import get_close_matches
 from functools import partial
 from hashlib import sha256
-from importlib import import_module
 from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import FrameType
 from typing import NamedTuple, TypeVar
 
-from raftkv.classroom.allowed_modules import ALLOWED_MODULES
 from raftkv.classroom.answer import Endless
 from raftkv.classroom.claims import CONTRACT, LOADS, NO_EXCEPTION, PURE
 from raftkv.classroom.exercise import Lesson, Submission, lessons
 from raftkv.classroom.explain import plainer
+from raftkv.classroom.grading.newer_python import may_need_newer_python
 from raftkv.classroom.grading.package import write_copy
 from raftkv.classroom.grading.questions import RUN_SECONDS, Examiner, Question, mixed
 from raftkv.classroom.grading.remote import VALID_RESPONSE
@@ -50,12 +48,6 @@ PLACE = re.compile(r"(?P<file>\w+\.py)(?::(?P<line>\d{1,6}))? (?P<method>.{1,100
 """Matches ``file.py:12 method`` and ``file.py method``."""
 
 GRADER_PYTHON = f"Python {sys.version_info.major}.{sys.version_info.minor}"
-
-MISSING_NAME = re.compile(r"AttributeError: module '(?!raftkv)([\w.]+)' has no attribute '(\w+)'")
-
-MISSPELLING_RATIO = 0.87
-"""Similarity to an existing name from which a missing one counts as misspelt. ``math.flor`` has 0.89, and
-``random.binomialvariate``, which is new in Python 3.12, has 0.86."""
 
 T = TypeVar("T")
 
@@ -215,7 +207,7 @@ def _grade(student: Student, exercise: int, copies: Path, salt: str) -> tuple[Gr
         comparison.insert(0, f"Expected: {plainer(failure.expected)}")
     short_script = failure.script if len(failure.script) <= MAX_EXAMPLE_STEPS else ()
     case = failure.state or short_script
-    is_version_error = claim in (LOADS, NO_EXCEPTION) and _may_need_newer_python(failure.detail)
+    is_version_error = claim in (LOADS, NO_EXCEPTION) and may_need_newer_python(failure.detail, source)
     failed = grade._replace(
         rule=claim.name,
         section=claim.section,
@@ -229,17 +221,6 @@ def _grade(student: Student, exercise: int, copies: Path, salt: str) -> tuple[Gr
         version_error=failure.detail if is_version_error else "",
     )
     return failed, fingerprints
-
-
-def _may_need_newer_python(error: str) -> bool:
-    """Return whether Python would report the syntax or a name of a newer version with this error."""
-    if not (missing := MISSING_NAME.match(error)):
-        return error.startswith(("SyntaxError: ", "ImportError: ", "ModuleNotFoundError: "))
-    module, name = missing.groups()
-    if module not in ALLOWED_MODULES:  # the answer can choose the error's text, so import no other module
-        return True
-    public_names = [one for one in dir(import_module(module)) if not one.startswith("_")]
-    return not get_close_matches(name, public_names, cutoff=MISSPELLING_RATIO)
 
 
 def _run_checks(lesson: Lesson, student: Student, source: str, package: Path, salt: str) -> Outcome:

@@ -7,6 +7,7 @@ import json
 import re
 import sys
 from html import escape
+from importlib import import_module
 
 import pytest
 
@@ -14,6 +15,7 @@ from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading import autograder, kit
 from raftkv.classroom.grading.formats import explained
 from raftkv.classroom.grading.judge import grade, stop_warnings
+from raftkv.classroom.grading.newer_python import NEWER_NAMES
 from raftkv.classroom.verdict import check_source
 from raftkv.cli.main import main
 from tests.checkout import ROOT
@@ -142,6 +144,8 @@ def test_ordinary_mistakes_are_reported_with_their_line_and_no_warning(tmp_path)
         "name": right.replace("free = ", "free = reqest or "),
         "function": "import math\n" + right.replace("free = ", "free = math.flor(1) and "),
         "class": "import collections\ncollections.OrderDict()\n" + right,
+        "invented": "import math\nmath.max(1, 2)\n" + right,
+        "unimported": "from math import *\n@override\ndef newest(): ...\n" + right,
         "default": "def newest(entry: Missing = missing): ...\n" + right,
         "stub": lessons()[2].stub.read_text(encoding="utf-8"),
         "empty": "",
@@ -150,6 +154,7 @@ def test_ordinary_mistakes_are_reported_with_their_line_and_no_warning(tmp_path)
     grades = grades_of(tmp_path, 2, mistakes)
     assert {name: one.rule for name, one in grades.items()} == {
         **dict.fromkeys(("attribute", "name", "function", "class", "default"), "no_exception"),
+        **dict.fromkeys(("invented", "unimported"), "no_exception"),
         **{"stub": "written", "empty": "file_loads", "indent": "file_loads"},
     }
     assert "no attribute 'votedfor'" in grades["attribute"].why and "'missing'" in grades["default"].why
@@ -162,7 +167,8 @@ def test_ordinary_mistakes_are_reported_with_their_line_and_no_warning(tmp_path)
 FROM_A_FUTURE_PYTHON = {
     "SyntaxError": "type? Term = int",
     "ImportError": "from typing import NotInventedYet",
-    "AttributeError": "import itertools; itertools.not_invented_yet",
+    "AttributeError": "import itertools; vars(itertools).pop('batched', None); itertools.batched",
+    "NameError": "from typing import *; globals().pop('override', None); override",
 }
 
 
@@ -181,6 +187,13 @@ def test_a_new_name_that_resembles_an_old_one_is_no_misspelling(tmp_path):
     grades = grades_of(tmp_path, 0, answers)
     warned = {name for name, one in grades.items() if stop_warnings([one])}
     assert warned == {name for name, version in added_in.items() if sys.version_info < version}
+
+
+def test_the_newer_names_are_missing_in_3_11_and_exist_in_3_15():
+    names = {(module, name) for module, text in NEWER_NAMES.items() for name in text.split()}
+    present = {(module, name) for module, name in names if hasattr(import_module(module), name)}
+    assert bool(present) == (sys.version_info >= (3, 12))
+    assert (present == names) == (sys.version_info >= (3, 15))
 
 
 def test_the_teachers_page_and_a_kit_name_the_python_for_an_import_in_a_method(tmp_path, capsys):
