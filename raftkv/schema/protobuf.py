@@ -162,7 +162,8 @@ def _measure(message: Any, sizes: dict[int, int]) -> Generator[int, None, int]:
         if spec.kind is Kind.MESSAGE and not is_flat(spec.of):
             size_of, has_short_lists, tag = sizer_of(spec.of), _short_lists_test(spec.of), len(_tag_of(spec))
             for item in value if spec.repeated else (value,):
-                if not has_short_lists(item) or (size := size_of(item)) > PIECE_BYTES:
+                # A single sub-message is what has made its parent large, so it needs no test.
+                if not spec.repeated or not has_short_lists(item) or (size := size_of(item)) > PIECE_BYTES:
                     size = sizes[id(item)] = yield from _measure(item, sizes)
                 total += tag + varint_size(size) + size
                 yield STEP_ITEMS // STEP_MESSAGES
