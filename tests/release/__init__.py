@@ -28,6 +28,7 @@ RELEASES = {
     "0.9.2": "0d8ac7cb",
     "0.9.3": "f0b7e255",
     "0.9.4": "ce0aee9f",
+    "0.9.5": "36d0744e",
 }
 """The commit of each released version."""
 
