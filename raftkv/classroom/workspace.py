@@ -1,7 +1,9 @@
 """The student's working directory: one file per started exercise, and the progress in ``learn.json``."""
 
 import json
+import os
 import re
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +23,24 @@ class Workspace:
     def file(self, lesson: Lesson) -> Path:
         """Return the path of the answer to an exercise, whether or not it exists."""
         return self._directory / f"{lesson.name}.py"
+
+    def lesson_named(self, word: str) -> Lesson:
+        """Return the exercise that has this number, or this file in the directory, or raise ConfigError."""
+        with suppress(ValueError, KeyError):
+            return lessons()[int(word)]
+        path = Path(word)
+        lesson = next((one for one in lessons().values() if self.file(one).name == path.name), None)
+        if lesson is None:
+            raise ConfigError(
+                f"there is no exercise {word}: give its number, or its file under the original name, "
+                f"as in 2 or ex02_vote.py; see {command_hint('learn list')}"
+            )
+        if os.path.realpath(path.parent) != os.path.realpath(self._directory):
+            raise ConfigError(
+                f"{word} is not in the current directory, where learn keeps your answers and your progress; "
+                f"change to {path.parent} first"
+            )
+        return lesson
 
     def begun(self, lesson: Lesson) -> Path:
         """Return the path of the answer. Raises ConfigError if the exercise was not started."""

@@ -29,6 +29,35 @@ def workspace(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
+@pytest.mark.parametrize("path", ["ex00_tape.py", "./ex00_tape.py", "{}/ex00_tape.py"])
+def test_an_exercises_file_stands_for_its_number(path, workspace, capsys):
+    path = path.format(workspace)
+    assert main(["learn", "start", path]) == 0
+    capsys.readouterr()
+    for command in (["check"], ["show"], ["pdb"], ["solution", "--give-up"]):
+        by_number = main(["learn", *command, "0"]), capsys.readouterr()
+        assert (main(["learn", *command, path]), capsys.readouterr()) == by_number
+    assert main(["learn", "hint", path]) == main(["learn", "reset", path]) == 0
+    assert (workspace / "ex00_tape.py.old").exists()
+
+
+@pytest.mark.parametrize(
+    ("path", "cause"),
+    [
+        ("other/ex00_tape.py", "is not in the current directory"),
+        ("../ex00_tape.py", "is not in the current directory"),
+        ("ex00_tape.py.old", "under the original name"),
+        ("ex0.py", "under the original name"),
+        ("99", "there is no exercise 99"),
+    ],
+)
+def test_another_path_is_refused_and_changes_nothing(path, cause, workspace, capsys):
+    (workspace / "ex00_tape.py").write_text("mine", encoding="utf-8")
+    assert main(["learn", "reset", path]) == 2
+    assert cause in capsys.readouterr().err
+    assert [file.read_text(encoding="utf-8") for file in workspace.iterdir()] == ["mine"]
+
+
 def test_start_check_solution_and_reset(workspace: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["learn", "start", "2"]) == 0
     assert "What to write" in capsys.readouterr().out

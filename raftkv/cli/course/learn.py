@@ -46,9 +46,7 @@ def run(action: str, arguments: argparse.Namespace) -> int:
         raise ConfigError("give either an exercise number or --scenario NAME")
     if action == "show" and arguments.scenario is not None:
         return _show_scenario(arguments.scenario)
-    lesson = lessons().get(arguments.number)
-    if lesson is None:
-        raise ConfigError(f"there is no exercise {arguments.number}: see {command_hint('learn list')}")
+    lesson = desk.lesson_named(arguments.number)
     if (twist := getattr(arguments, "twist", None)) is not None:
         _set_twist(desk, lesson, twist)
     lesson = desk.with_twist(lesson)
@@ -97,7 +95,7 @@ def _start(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> in
 def _check(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
     file = desk.begun(lesson)
     if arguments.watch:
-        return _watch(file, arguments)
+        return _watch(file, lesson, arguments)
     effort = Effort(arguments.seed, arguments.long)
     check = _long_verdict if effort.long else verdict_and_warnings
     card, warnings = check(file, lesson, effort)
@@ -228,9 +226,9 @@ def _pdb(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
     return Exit.OK
 
 
-def _watch(file: Path, arguments: argparse.Namespace) -> int:
+def _watch(file: Path, lesson: Lesson, arguments: argparse.Namespace) -> int:
     """Check the file after each save, in a new process so that no module stays cached."""
-    again = python.command("-m", "raftkv", "learn", "check", str(arguments.number))
+    again = python.command("-m", "raftkv", "learn", "check", str(lesson.number))
     again.append(f"--seed={arguments.seed}")
     if arguments.long:
         again.append("--long")

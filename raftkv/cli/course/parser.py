@@ -1,11 +1,14 @@
 """Arguments of the course's subcommands: ``learn`` and ``grade``."""
 
+import argparse
+import re
 from functools import partial
 from typing import Any
 
 from raftkv.cli.args import JSON, LazyHandler, parent, positive, subcommand
 
-_NUMBER = parent("number", type=int, metavar="N", help="exercise number")
+_NUMBER_HELP = "exercise number, or its file in the current directory"
+_NUMBER = parent("number", metavar="N", help=_NUMBER_HELP)
 _TWIST = parent("--twist", metavar="NAME", help="use this variant of the exercise from now on ('' for none)")
 
 _learn = partial(LazyHandler, "course.learn.run")
@@ -15,6 +18,22 @@ def add_subcommands(subparsers: Any) -> None:
     """Add ``learn`` and ``grade``."""
     _add_learn(subparsers)
     _add_grade(subparsers)
+
+
+def _exercise_numbers(text: str) -> list[int]:
+    """Parse a value of ``--exercise``, such as ``2``, ``0-6`` or ``7,8,13``. This is an argument type."""
+    error = argparse.ArgumentTypeError(f"{text!r}: give exercise numbers, such as 2, 0-6 or 7,8,13")
+    numbers: list[int] = []
+    for part in text.split(","):
+        ends = re.fullmatch(r"\s*(\d\d?)\s*-\s*(\d\d?)\s*", part)
+        try:
+            first, last = map(int, ends.groups() if ends else (part, part))
+        except ValueError:
+            raise error from None
+        if first > last:
+            raise error
+        numbers += range(first, last + 1)
+    return numbers
 
 
 def _add_learn(subparsers: Any) -> None:
@@ -43,7 +62,7 @@ def _add_learn(subparsers: Any) -> None:
     )
     text = "show the failure, or a guided scenario, as a page in the browser"
     add = subcommand(learn, "show", text, _learn("show"), seed).add_argument
-    add("number", type=int, nargs="?", metavar="N", help="exercise number")
+    add("number", nargs="?", metavar="N", help=_NUMBER_HELP)
     text = (
         "play a narrated scenario instead: write, election, split-vote, log-repair, partitioned-leader, "
         "figure-8, figure-8e, stale-read, snapshot or membership"
@@ -76,8 +95,8 @@ def _add_site(learn: Any) -> None:
     text = "write the course as a static web site, with exercises that are checked in the browser"
     add = subcommand(learn, "site", text, LazyHandler("course.site.run")).add_argument
     add("directory", metavar="DIR", help="where to write it; the first build needs npm and a network")
-    text = "offer this exercise; may be repeated (default: all)"
-    add("--exercise", type=int, action="append", default=[], metavar="N", help=text)
+    text = "offer only these exercises, as in 2, 0-6 or 7,8,13; may be repeated (default: all)"
+    add("--exercise", type=_exercise_numbers, action="extend", default=[], metavar="N", help=text)
     text = "use the chapters in this directory; if it does not exist, copy raftkv's there first, to edit them"
     add("--chapters", metavar="DIR", help=text)
     add("--solutions", action="store_true", help="let students see the reference solutions")
@@ -155,5 +174,8 @@ def _add_grade(subparsers: Any) -> None:
     add("--build", default="", metavar="COMMAND", help=text)
     text = "with --project: grade these stages, as for `learn project`; may be repeated (default: all)"
     add("--stage", action="append", default=[], metavar="STAGES", help=text)
-    text = "grade this exercise even if nobody submitted it; may be repeated (default: all submitted ones)"
-    add("--exercise", type=int, action="append", default=[], metavar="N", help=text)
+    text = (
+        "grade only these exercises, as in 2, 0-6 or 7,8,13; may be repeated "
+        "(default: each one that any student has submitted)"
+    )
+    add("--exercise", type=_exercise_numbers, action="extend", default=[], metavar="N", help=text)

@@ -20,6 +20,7 @@ from raftkv.classroom.grading.scripts import Task, first_failure
 from raftkv.classroom.grading.supervisor import Sandbox
 from raftkv.classroom.script_check import checks_of
 from raftkv.cli.main import main
+from raftkv.cli.parser import build_parser
 from tests.classroom.answers import HERE
 from tests.classroom.answers import check as learn_check
 from tests.classroom.grading.submissions import answers_to, hand_in
@@ -310,6 +311,28 @@ def test_an_unknown_exercise_is_rejected(tmp_path: Path, capsys: pytest.CaptureF
     hand_in(tmp_path, {"anna": RIGHT})
     assert main(["grade", str(tmp_path), "--exercise", "99"]) == 2
     assert "exercise 99 can't be graded" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("command", ["grade", "learn site"])
+@pytest.mark.parametrize(
+    ("values", "numbers"),
+    [
+        (["02", "+3", " 4"], [2, 3, 4]),
+        (["0-6"], [0, 1, 2, 3, 4, 5, 6]),
+        (["7,8,13"], [7, 8, 13]),
+        (["1 - 2, 14", "5-5"], [1, 2, 14, 5]),
+    ],
+)
+def test_exercises_are_given_as_numbers_ranges_and_lists(command, values, numbers):
+    words = [*command.split(), "DIR", *(f"--exercise={value}" for value in values)]
+    assert build_parser().parse_args(words).exercise == numbers
+
+
+@pytest.mark.parametrize("value", ["", "6-0", "7,", "0-", "0..6", "1-2-3", "0-99999999999"])
+def test_a_malformed_list_of_exercises_is_rejected_with_examples(value, capsys):
+    with pytest.raises(SystemExit):
+        build_parser().parse_args(["grade", "DIR", f"--exercise={value}"])
+    assert "such as 2, 0-6 or 7,8,13" in capsys.readouterr().err
 
 
 def test_exercise_14_gets_the_same_verdict_as_in_learn_check(tmp_path):
