@@ -44,7 +44,10 @@ Explained = Callable[[Grade], str]
 
 
 def class_page(
-    students: Sequence[tuple[Student, Sequence[Grade]]], explained: Explained, warnings: Sequence[str]
+    students: Sequence[tuple[Student, Sequence[Grade]]],
+    explained: Explained,
+    warnings: Sequence[str],
+    note: str = "",
 ) -> str:
     """Return the report as a self-contained HTML page."""
     grade_rows = [own for _, own in students]  # all have the same exercises
@@ -57,13 +60,14 @@ def class_page(
         for column in zip(*grade_rows, strict=True)
     )
     grades = [grade for own in grade_rows for grade in own]
+    paragraph = f"<p>{escape(note)}</p>\n" if note else ""
     return f"""\
 <!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">
 <title>Grades</title>
 <style>{joined(["theme.css"])}{STYLE}</style>
 <h1>Grades</h1>
-<ul id=exercises>{listed}</ul>
+{paragraph}<ul id=exercises>{listed}</ul>
 <p id=key>{SYMBOLS["right"]} right, {SYMBOLS["wrong"]} wrong, {SYMBOLS["undecided"]} needs your decision,
 {SYMBOLS["none"]} nothing to grade. Click a cell for the reason or the follow-up questions.</p>
 <table id=grades>

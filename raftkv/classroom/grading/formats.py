@@ -16,6 +16,10 @@ from raftkv.classroom.grading.spreadsheet import SEPARATORS, write_csv
 
 TO_REPRODUCE = "To reproduce it: "
 
+WITHOUT_TWIST = "The answer was graded as standard Raft, without a twist."
+
+CLEARS_TWIST = "If you have a twist, choose it again after the following command."
+
 ON_GRADER_PYTHON = (
     f"The grader runs {GRADER_PYTHON}. If your own Python is newer and shows no error, replace the syntax or "
     f"the name that {GRADER_PYTHON} lacks."
@@ -31,12 +35,17 @@ def explained(grade: Grade) -> str:
     seed = "" if grade.seed is None else f" --seed {grade.seed}"
     # Do not suggest rerunning code that the sandbox stopped, because "learn check" has no sandbox.
     can_be_seen = grade.rule not in ("", PURE.name)
-    twist = lessons()[grade.exercise].twisted(grade.student.twist).twist
-    flags = f" --twist {twist}{seed}" if twist else seed
-    again = f" {TO_REPRODUCE}raftkv learn check {grade.exercise}{flags}" if can_be_seen else ""
+    lesson = lessons()[grade.exercise].twisted(grade.student.twist)
+    twist, standard = "", ""
+    if lesson.twist:
+        twist = f" --twist {lesson.twist}"
+    elif lesson.exercise.twists and grade.rule:
+        twist = " --twist="  # unlike '', this empty value works in every shell
+        standard = f" {WITHOUT_TWIST} {CLEARS_TWIST}" if can_be_seen else f" {WITHOUT_TWIST}"
+    again = f" {TO_REPRODUCE}raftkv learn check {grade.exercise}{twist}{seed}" if can_be_seen else ""
     stage = f"Stage {grade.stage}: " if grade.stage else ""
     python = f" {ON_GRADER_PYTHON}" if grade.version_error else ""
-    return f"{stage}{rule}{grade.why}{place}{python}{again}"
+    return f"{stage}{rule}{grade.why}{place}{python}{standard}{again}"
 
 
 def name_of(grade: Grade) -> str:
@@ -147,9 +156,9 @@ def is_table_header(line: str) -> bool:
     return re.fullmatch(r"student,name,(twist,)?(exercise \d+,)+points", ",".join(cells)) is not None
 
 
-def html(grades: Sequence[Grade], *, single: bool, warnings: Sequence[str] = ()) -> str:
-    """Return the HTML report for the class."""
-    return class_page([(student, own) for student, own in by_student(grades)], explained, warnings)
+def html(grades: Sequence[Grade], *, single: bool, warnings: Sequence[str] = (), note: str = "") -> str:
+    """Return the HTML report for the class. ``note`` stands below its heading."""
+    return class_page([(student, own) for student, own in by_student(grades)], explained, warnings, note)
 
 
 def projector(grades: Sequence[Grade], *, single: bool) -> str:

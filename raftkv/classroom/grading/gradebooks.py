@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from raftkv.classroom.grading.roster import Student
+from raftkv.classroom.grading.roster import Student, has_answer, is_undecided
 from raftkv.classroom.grading.roster_file import POINTS_POSSIBLE, Row, folded
 from raftkv.classroom.grading.spreadsheet import write_csv
 from raftkv.errors import ConfigError
@@ -19,9 +19,13 @@ Table = tuple[list[list[str]], dict[str, list[str | None]]]
 
 
 class Target(NamedTuple):
-    """The assignment that gets the grades: its ``title``, our ``maximum``, and whether to ``scale``."""
+    """The assignment that gets the grades: its ``title``, ``exercises``, and whether to ``scale``.
+
+    ``maximum`` is the sum of the exercises' points.
+    """
 
     title: str
+    exercises: Sequence[int]
     maximum: int
     scale: bool = False
 
@@ -33,7 +37,11 @@ class Gradebook:
         """Prepare the header and each student's cells. Raises ConfigError if an import would fail."""
         self.warnings: list[str] = []
         self._factor = 1.0  # converts our points to the assignment's
+        self._old_grades: dict[str, str] = {}  # the roster's cell for this assignment, by student
         self._target, self._system = target, system
+        # Advice to pass another roster must not make the teacher lose the twists of this one.
+        has_twists = any(student.twist for student in students)
+        self._keep_twists = "; copy this roster's column twist into it" if has_twists else ""
         rows = [student.row for student in students]
         if system == "canvas":
             self._top, self._cells = self._canvas(rows)
@@ -41,14 +49,41 @@ class Gradebook:
             self._top, self._cells = self._worksheet(rows)
         else:
             self._top, self._cells = self._moodle_gradebook(rows)
+        self._leave_out(students)
 
     def text(self, points: dict[str, int]) -> str:
-        """Return the file, with a row for each student in ``points``."""
+        """Return the file, with a row for each student who is not left out."""
         rows = []
-        for student, total in points.items():
-            grade = f"{round(total * self._factor, 2):g}"
-            rows.append([grade if cell is None else cell for cell in self._cells[student]])
+        for student, cells in self._cells.items():
+            grade = f"{round(points[student] * self._factor, 2):g}"
+            rows.append([grade if cell is None else cell for cell in cells])
         return write_csv([*self._top, *rows])
+
+    def _leave_out(self, students: Sequence[Student]) -> None:
+        """Drop the students whose points are not final, and those whose 0 would only wipe a grade."""
+        undecided, kept, zeros = [], [], []
+        for student in students:
+            old_grade = self._old_grades.get(student.id, "")
+            if any(is_undecided(student, number) for number in self._target.exercises):
+                undecided.append(student.id)
+                del self._cells[student.id]
+            elif has_answer(student, self._target.exercises):
+                continue
+            elif old_grade in ("", "-"):
+                zeros.append(student.id)
+            else:
+                kept.append(f"{student.id} ({old_grade})")
+                del self._cells[student.id]
+        absent = "no submission with an answer was found for"
+        if zeros:
+            self.warnings.append(f"{absent}: {', '.join(zeros)}; the import gives them 0")
+        if kept:
+            self.warnings.append(
+                f"{absent}: {', '.join(kept)}; they are left out of the import, and keep their grades"
+            )
+        if undecided:
+            names = ", ".join(undecided)
+            self.warnings.append(f"left out of the import until their files are sorted out: {names}")
 
     def _canvas(self, rows: Sequence[Row]) -> Table:
         """Return the header rows for Canvas, and each student's cells with None in place of the grade.
@@ -64,6 +99,7 @@ class Gradebook:
         if columns:  # an import overwrites the assignment's maximum with the one in the file
             (column,) = columns
             title = header[column]
+            self._old_grades = {row.id: row.cells[column] for row in rows if column < len(row.cells)}
             their_maximum = _number(possible[column]) if column < len(possible) else None
             maximum = f"{their_maximum:g}" if their_maximum else ""
             self._adapt_to_maximum(their_maximum)
@@ -100,6 +136,7 @@ class Gradebook:
             raise ConfigError("the grading worksheet has no column Grade; download it from Moodle again")
         if unknown := [row.id for row in rows if not row.fields.get("moodle", "").isdigit()]:
             self.warnings.append(f"Moodle skips rows without a participant number: {', '.join(unknown)}")
+        self._old_grades = {row.id: row.fields.get("grade", "") for row in rows}
         kept = [index for index, cell in enumerate(header) if not FEEDBACK.search(cell)]
 
         def cells(row: Row) -> list[str | None]:
@@ -120,7 +157,7 @@ class Gradebook:
         if unknown := [student for student, own in keys.items() if not any(own)]:
             raise ConfigError(
                 f"Moodle needs a username, ID number or e-mail address, and {unknown[0]} has none; "
-                "pass the assignment's grading worksheet or a grade export as --roster"
+                f"pass the assignment's grading worksheet or a grade export as --roster{self._keep_twists}"
             )
         top = [["Username", "ID number", "Email address", "Full name", self._target.title]]
         return top, {row.id: [*keys[row.id], row.name, None] for row in rows}
@@ -132,16 +169,18 @@ class Gradebook:
             if not theirs:
                 raise ConfigError(
                     "--scale needs the assignment's maximum: pass Moodle's grading worksheet as --roster, "
-                    "or Canvas' gradebook with --assignment"
+                    f"or Canvas' gradebook with --assignment{self._keep_twists}"
                 )
             self._factor = theirs / ours
         elif theirs and theirs != ours:
             differ = f"the exercises give {ours} points and the assignment has {theirs:g}"
+            advice = "check that --exercise names the assignment's exercises; if it does,"
             if self._system == "moodle" and ours > theirs:
                 raise ConfigError(
-                    f"{differ}; Moodle skips grades above its maximum, so raise it or pass --scale"
+                    f"{differ}, and Moodle skips grades above its maximum; {advice} raise the maximum or "
+                    "pass --scale"
                 )
-            self.warnings.append(f"{differ}; --scale converts them")
+            self.warnings.append(f"{differ}; {advice} --scale converts the points")
 
 
 def _is_assignment(header: str, title: str) -> bool:
@@ -151,8 +190,11 @@ def _is_assignment(header: str, title: str) -> bool:
 
 
 def _login(row: Row) -> str:
-    """Return a student's login, or else the directory name."""
-    return row.fields.get("login") or row.fields.get("directory") or ("" if row.fields else row.id)
+    """Return a student's login, or else the directory name if that can be one."""
+    directory = row.fields.get("directory", "") if row.fields else row.id
+    # A download has a person's name and a number, which --hand-out writes into a roster: okaforida_41.
+    is_from_download = re.fullmatch(rf"{re.escape(row.name)}_\d+|.*_assignsubmission_.*", directory)
+    return row.fields.get("login") or ("" if is_from_download or " " in directory else directory)
 
 
 def _number(text: str) -> float | None:

@@ -18,7 +18,7 @@ from types import FrameType
 from typing import NamedTuple, TypeVar
 
 from raftkv.classroom.answer import Endless
-from raftkv.classroom.claims import CONTRACT, LOADS, NO_EXCEPTION, PURE
+from raftkv.classroom.claims import CONTRACT, LOADS, NO_EXCEPTION, PURE, WRITTEN
 from raftkv.classroom.exercise import Lesson, Submission, lessons
 from raftkv.classroom.explain import plainer
 from raftkv.classroom.grading.newer_python import may_need_newer_python
@@ -83,6 +83,8 @@ class Grade(NamedTuple):
     """Why the sandbox stopped the answer, if that was for a forbidden action."""
     version_error: str = ""
     """The answer's error, if a newer Python than the grader's may not raise it."""
+    right_under: str = ""
+    """Another twist than the student's, under which the failed answer is right. For the teacher only."""
 
     @property
     def is_right(self) -> bool:
@@ -115,13 +117,15 @@ def grade(
     jobs: int = 0,
     *,
     partial_credit: bool = False,
+    try_twists: bool = False,
     progress: Callable[[int], object] = lambda graded: None,
 ) -> list[Grade]:
     """Grade these exercises for all students, and return the grades ordered by student.
 
     The same salt, ids, files and versions of raftkv and Python give the same grades. ``jobs`` is the number
     of submissions to grade concurrently; 0 means one per CPU. With ``partial_credit``, the stages before the
-    first failure count. ``progress`` is called with the number of grades so far, first when the workers have
+    first failure count. With ``try_twists``, a failed answer is also run under the other twists, which
+    changes no points. ``progress`` is called with the number of grades so far, first when the workers have
     started.
     """
     with TemporaryDirectory(prefix="raftkv-grade-") as directory:
@@ -129,7 +133,7 @@ def grade(
         for number in exercises:
             lesson = lessons()[number]
             write_copy(lesson, copies / lesson.name)
-        grade_one = partial(_grade, copies=copies, salt=salt)
+        grade_one = partial(_grade, copies=copies, salt=salt, try_twists=try_twists)
         pairs = list(product(students, exercises))
         results = []
         with ProcessPoolExecutor(jobs or usable_cores(), workers.context(may_fork=True)) as pool:
@@ -152,8 +156,7 @@ def stop_warnings(grades: Sequence[Grade]) -> list[str]:
     """Return a warning for each answer that the sandbox or the grader's Python stopped, but may be right."""
     warnings = []
     for one in grades:
-        file = f"{lessons()[one.exercise].name}.py"
-        result = f"{one.student.id}: {file} gets {one.points} of {one.max_points} points"
+        result = _result(one)
         if one.stopped:
             warnings.append(f"{result} because {one.stopped} The rest of the answer may be right.")
         elif one.version_error:
@@ -163,6 +166,24 @@ def stop_warnings(grades: Sequence[Grade]) -> list[str]:
                 "If the student has used a newer Python, grade with that version."
             )
     return warnings
+
+
+def twist_warnings(grades: Sequence[Grade]) -> list[str]:
+    """Return a warning for each failed answer that is right under another twist than its student's."""
+    warnings = []
+    for one in grades:
+        if one.right_under:
+            graded = f"under the twist {one.student.twist}" if one.student.twist else "as standard Raft"
+            warnings.append(
+                f"{_result(one)} {graded}, but is right under the twist {one.right_under}. "
+                "If you have assigned that one, grade with a --roster that has it in the column twist."
+            )
+    return warnings
+
+
+def _result(grade: Grade) -> str:
+    file = f"{lessons()[grade.exercise].name}.py"
+    return f"{grade.student.id}: {file} gets {grade.points} of {grade.max_points} points"
 
 
 def _points_before(grade: Grade) -> int:
@@ -189,7 +210,9 @@ def _similar_answers(
     return found
 
 
-def _grade(student: Student, exercise: int, copies: Path, salt: str) -> tuple[Grade, Fingerprints]:
+def _grade(
+    student: Student, exercise: int, copies: Path, salt: str, *, try_twists: bool
+) -> tuple[Grade, Fingerprints]:
     """Grade one answer. Return its fingerprints too, which are compared when the whole class is graded."""
     lesson = lessons()[exercise].twisted(student.twist)
     max_points = points_of(lesson)
@@ -220,11 +243,31 @@ def _grade(student: Student, exercise: int, copies: Path, salt: str) -> tuple[Gr
         stopped=failure.detail if claim.name == PURE.name else "",
         version_error=failure.detail if is_version_error else "",
     )
+    if try_twists and claim not in (LOADS, WRITTEN):  # those fail under any twist
+        failed = failed._replace(
+            right_under=_other_twist(lesson, student, source, copies / lesson.name, salt)
+        )
     return failed, fingerprints
 
 
-def _run_checks(lesson: Lesson, student: Student, source: str, package: Path, salt: str) -> Outcome:
-    """Run all checks of an exercise on a submission, each in a new sandbox."""
+def _other_twist(lesson: Lesson, student: Student, source: str, package: Path, salt: str) -> str:
+    """Return the first twist besides the lesson's own under which an answer is right, or ""."""
+    standard = lessons()[lesson.number]
+    for twist in standard.exercise.twists:
+        if twist != lesson.twist:
+            outcome = _run_checks(standard.twisted(twist), student, source, package, salt, explain=False)
+            if outcome.found is None:
+                return twist
+    return ""
+
+
+def _run_checks(
+    lesson: Lesson, student: Student, source: str, package: Path, salt: str, *, explain: bool = True
+) -> Outcome:
+    """Run all checks of an exercise on a submission, each in a new sandbox.
+
+    Without ``explain``, neither search for the place of a failure nor generate follow-up questions.
+    """
     file = f"{lesson.name}.py"
     # Some exercises have a grader of their own, which queries the sandbox's ``Witness`` and runs no scripts.
     if (examine := lesson.exercise.examine) is not None:
@@ -244,10 +287,10 @@ def _run_checks(lesson: Lesson, student: Student, source: str, package: Path, sa
             fingerprints = sandbox.fingerprints
             found = _guarded(partial(first_failure, check, sandbox, task))
             if found is None:
-                questions.append(_follow_up_questions(lesson, check, task, sandbox))
+                questions.append(_follow_up_questions(lesson, check, task, sandbox) if explain else [])
                 continue
         # The first failure ends the grading.
-        place = found.failure.place or _place_of(lesson, name, task, package, found)
+        place = found.failure.place or (_place_of(lesson, name, task, package, found) if explain else "")
         return Outcome(found._replace(failure=found.failure._replace(place=place)), fingerprints)
     return Outcome(None, fingerprints, mixed(questions))
 

@@ -84,6 +84,8 @@ and `..\\raftkv-env\\Scripts\\activate`. With uv, `uv tool install .github/{whee
 Commit and push your work. Each push is graded; the points are under *Actions*, in the run's summary.
 """
 
+FROM_BROWSER = "If you work in a browser instead, add its download `raftkv-answers.zip` to this repository."
+
 NEXT_STEP = {
     "gradescope": "Upload the file under Configure Autograder, with the base image Ubuntu 22.04 or later.",
     "classroom": "Push the directory to GitHub as a template repository. For hidden schedules, set the\n"
@@ -133,7 +135,7 @@ def _workflow(settings: Settings) -> dict[str, bytes]:
             f"- Read [the task]({lesson.name}.md), fill in `{lesson.name}.py`, and run "
             f"`raftkv learn check {lesson.number}`."
         )
-    text = "\n".join(tasks) or _project_task(settings)
+    text = "\n".join([*tasks, "", FROM_BROWSER]) if tasks else _project_task(settings)
     return files | {"README.md": README.format(wheel=WHEEL_NAME, tasks=text).encode()}
 
 

@@ -11,6 +11,7 @@ from raftkv.classroom.grading.matching import By, RosterIndex
 from raftkv.classroom.grading.roster_file import Row, read_roster
 from raftkv.classroom.grading.spreadsheet import write_csv
 from raftkv.classroom.grading.submissions import (
+    WORK,
     Choice,
     Handed,
     Owner,
@@ -22,9 +23,6 @@ from raftkv.classroom.grading.submissions import (
 )
 from raftkv.classroom.grading.uploads import Upload, list_uploads
 from raftkv.errors import ConfigError
-
-WORK = (".py", ".ipynb", ".rar", ".7z", ".tar", ".gz", ".tgz")
-"""A file with such an ending is reported if it belongs to no student."""
 
 
 class Student(NamedTuple):
@@ -53,15 +51,16 @@ class Class(NamedTuple):
     single: bool = False
 
 
-def read_class(source: Path, roster: Path | None, *, single: bool = False) -> Class:
+def read_class(source: Path, roster: Path | None, *, single: bool = False, name_absent: bool = True) -> Class:
     """Return the students in roster order, or sorted by name if there is no roster.
 
     Without a roster, each directory or name in a download is a student, unless answers are directly in
-    ``source``. Raises ConfigError if there are no students.
+    ``source``. With ``name_absent``, a warning names the students who have no submission. Raises ConfigError
+    if there are no students.
     """
     uploads = list_uploads(source)
     if roster is not None:
-        found = _with_roster(source, uploads, _checked(roster))
+        found = _with_roster(source, uploads, _checked(roster), name_absent=name_absent)
     else:
         found = _one_student(source, uploads) if single else _without_roster(source, uploads)
     if not found.students:
@@ -132,7 +131,7 @@ def _without_roster(source: Path, uploads: Sequence[Upload]) -> Class:
     return Class(students, list(_unowned(loose)))
 
 
-def _with_roster(source: Path, uploads: Sequence[Upload], rows: Sequence[Row]) -> Class:
+def _with_roster(source: Path, uploads: Sequence[Upload], rows: Sequence[Row], *, name_absent: bool) -> Class:
     """Give each student on the roster the files that match, and warn about every doubtful or missing one."""
     index = RosterIndex(rows)
     owners = by_owner(uploads, index.has)
@@ -160,7 +159,8 @@ def _with_roster(source: Path, uploads: Sequence[Upload], rows: Sequence[Row]) -
     if len(parents) > 1:
         nested = listed(sorted("/".join(parent) for parent in parents if parent))
         warnings.append(f"not on the roster, and read as directories of several students: {nested}")
-    if absent := [row.id for row in rows if row.id not in files and row.id not in doubts]:
+    absent = [row.id for row in rows if row.id not in files and row.id not in doubts]
+    if absent and name_absent:
         warnings.append(f"no submission was found for: {', '.join(absent)}")
     students = [_student(row, folders.get(row.id, source), files[row.id]) for row in known.values()]
     return Class([one._replace(doubt=doubts.get(one.id, "")) for one in students], warnings)
@@ -208,6 +208,11 @@ def is_undecided(student: Student, exercise: int) -> bool:
     if exercise in student.answers:
         return bool(student.answers[exercise].problem)
     return bool(student.doubt or (student.others and not student.answers))
+
+
+def has_answer(student: Student, exercises: Collection[int]) -> bool:
+    """Return whether a student has handed in more than the stub for any of these exercises."""
+    return any(number in exercises and not choice.is_stub for number, choice in student.answers.items())
 
 
 def read_submission(student: Student, lesson: Lesson) -> str:

@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from raftkv.classroom.exercise import lessons
+from raftkv.classroom.exercise import Lesson, lessons
 from raftkv.classroom.grading.uploads import Parts, Upload, split_name
 
 CANVAS = re.compile(
@@ -26,6 +26,9 @@ OWN_FILES = re.compile(
     r"learn\.json|learn-report\.md|ex\d\d_\w+\.(html|py\.old(\.\d+)?)|Thumbs\.db|desktop\.ini"
 )
 """Files that ``raftkv learn`` and file managers leave behind."""
+
+WORK = (".py", ".ipynb", ".rar", ".7z", ".tar", ".gz", ".tgz")
+"""A file with such an ending may be an answer, or hold one, although it is not named after an exercise."""
 
 MAX_LISTED = 5
 """Names in one message; the others are counted."""
@@ -66,6 +69,7 @@ class Choice(NamedTuple):
     source: str = ""
     problem: str = ""
     note: str = ""
+    is_stub: bool = False
 
 
 def by_owner(
@@ -146,13 +150,41 @@ def choose_answers(files: Sequence[Handed]) -> dict[int, Choice]:
     for file in files:
         if file.upload.exercise is not None:
             candidates[file.upload.exercise].append(file)
-    return {number: _choose(f"{lessons()[number].name}.py", some) for number, some in candidates.items()}
+    choices = {}
+    for number, some in candidates.items():
+        lesson = lessons()[number]
+        if answers := [one for one in some if not _is_stub(one.upload.source, lesson)]:
+            choices[number] = _choose(f"{lesson.name}.py", answers)
+        else:
+            choices[number] = _choose_stub(some[0].upload, files)
+    return choices
+
+
+def _is_stub(source: str, lesson: Lesson) -> bool:
+    """Return whether a file is an exercise's stub, apart from white space and the first line.
+
+    That line names commands, so it differs between ``learn start``, the browser and a kit.
+    """
+
+    def words(text: str) -> list[str]:
+        return " ".join(text.strip().splitlines()[1:]).split()
+
+    return words(source) == words(lesson.stub.read_text(encoding="utf-8"))
+
+
+def _choose_stub(stub: Upload, files: Sequence[Handed]) -> Choice:
+    """Take an untouched stub, with a note if another of the student's files may hold the real answer."""
+    unread = list(other_files(one for one in files if one.upload.problem or one.name.lower().endswith(WORK)))
+    note = f"{stub.path} is the untouched stub; not named after an exercise: {listed(unread)}"
+    return Choice(stub.source, note=note if unread else "", is_stub=True)
 
 
 def _choose(expected: str, files: Sequence[Handed]) -> Choice:
     """Pick the file with the expected name, or any if all are equal. Never guess between different ones."""
     # In a download the expected name may be the older upload: the site renames the newer one.
     exact = [one for one in files if one.name == expected == one.upload.parts[-1]]
+    if exact:
+        exact += filter(_is_in_moodle_folder, files)
     # Files with exactly the expected name win. Only the winners must agree with each other.
     chosen, *rivals = exact or files
 
@@ -164,10 +196,16 @@ def _choose(expected: str, files: Sequence[Handed]) -> Choice:
         return Choice(problem=f"different files could be {expected}: {listed(_paths(files))}; keep one")
     if chosen.upload.problem:
         return Choice(problem=f"{chosen.upload.path}: {chosen.upload.problem}")
-    note = "" if chosen.name == expected else f"{chosen.upload.path} is taken as {expected}"
+    has_right_name = any(one.name.rpartition("/")[2] == expected for one in files)
+    note = "" if has_right_name else f"{chosen.upload.path} is taken as {expected}"
     if differing:
         note = f"{chosen.upload.path} is used; different and not graded: {listed(_paths(differing))}"
     return Choice(chosen.upload.source, note=note)
+
+
+def _is_in_moodle_folder(file: Handed) -> bool:
+    """Return whether a file is directly in a student's folder from Moodle, and so an upload of its own."""
+    return "/" not in file.name and any(map(MOODLE.fullmatch, file.upload.parts[-2:-1]))
 
 
 def other_files(files: Iterable[Handed]) -> Iterator[str]:

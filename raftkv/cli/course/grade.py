@@ -12,16 +12,16 @@ from pathlib import Path
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.formats import FILES, FORMATS, by_student, html, is_table_header
 from raftkv.classroom.grading.gradebooks import SYSTEMS, Gradebook, Target
-from raftkv.classroom.grading.judge import Grade, can_be_graded, grade, points_of, stop_warnings
-from raftkv.classroom.grading.review import printable
-from raftkv.classroom.grading.roster import (
-    Student,
-    file_warnings,
-    find_students,
-    hand_out,
-    is_undecided,
-    read_class,
+from raftkv.classroom.grading.judge import (
+    Grade,
+    can_be_graded,
+    grade,
+    points_of,
+    stop_warnings,
+    twist_warnings,
 )
+from raftkv.classroom.grading.review import printable
+from raftkv.classroom.grading.roster import Student, file_warnings, find_students, hand_out, read_class
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_stderr
 from raftkv.cli.progress import Progress
@@ -44,32 +44,45 @@ def run(arguments: argparse.Namespace) -> int:
     require_unix("the sandbox of grade")
     if arguments.scale and arguments.out not in SYSTEMS:
         raise ConfigError("--scale needs --out canvas or --out moodle")
-    students, unmatched, single = read_class(source, roster, single=arguments.single)
+    is_import = arguments.out in SYSTEMS  # an import names the absent students itself, with what they get
+    students, unmatched, single = read_class(
+        source, roster, single=arguments.single, name_absent=not is_import
+    )
     _check_roster_is_kept(arguments)
     exercises = _exercises(arguments.exercise, students)
     warnings = _warn([*unmatched, *(line for one in students for line in file_warnings(one, exercises))])
     if not exercises:
         names = " ".join(f"{lessons()[number].name}.py" for number in can_be_graded())
         raise ConfigError(f"no submission has a file that can be graded; expected one of: {names}")
-    gradebook, undecided = None, [one.id for one in students if any(is_undecided(one, n) for n in exercises)]
-    if arguments.out in SYSTEMS:
-        maximum = sum(points_of(lessons()[number]) for number in exercises)
-        gradebook = Gradebook(arguments.out, students, Target(arguments.assignment, maximum, arguments.scale))
+    maximum = sum(points_of(lessons()[number]) for number in exercises)
+    gradebook, note = None, ""
+    if not arguments.exercise and (len(exercises) > 1 or arguments.scale):
+        note = _what_counts(exercises, maximum)
+        print_stderr(note)
+    if is_import:
+        target = Target(arguments.assignment, exercises, maximum, arguments.scale)
+        gradebook = Gradebook(arguments.out, students, target)
         warnings += _warn(gradebook.warnings)
-        if undecided:
-            names = ", ".join(undecided)
-            warnings += _warn([f"left out of the import until their files are sorted out: {names}"])
     grades = _grade_with_progress(students, exercises, arguments)
-    warnings += _warn(stop_warnings(grades))
+    warnings += _warn([*stop_warnings(grades), *twist_warnings(grades)])
     texts = {name: write(grades, single=single) for name, write in FORMATS.items()}
-    texts["html"] = html(grades, single=single, warnings=warnings)
+    texts["html"] = html(grades, single=single, warnings=warnings, note=note)
     if gradebook is not None:
         sums = {student.id: sum(one.points for one in own) for student, own in by_student(grades)}
-        texts[arguments.out] = gradebook.text({one: sums[one] for one in sums if one not in undecided})
+        texts[arguments.out] = gradebook.text(sums)
     if arguments.into:
         _write_all(Path(arguments.into), texts)
     print(texts[arguments.out], end="")
     return Exit.OK
+
+
+def _what_counts(exercises: list[int], maximum: int) -> str:
+    """Name the exercises that are graded without ``--exercise``. The files cannot tell which ones are due."""
+    noun = "exercises" if len(exercises) > 1 else "exercise"
+    return (
+        f"Everything that was handed in counts: {noun} {', '.join(map(str, exercises))}, "
+        f"with {maximum} points in total. To grade only what is due, pass --exercise."
+    )
 
 
 def _grade_with_progress(
@@ -81,7 +94,14 @@ def _grade_with_progress(
         def show(graded: int) -> None:
             bar.show(graded, f"{graded} of {answers} answers")
 
-        return grade(students, exercises, arguments.salt, partial_credit=arguments.partial, progress=show)
+        return grade(
+            students,
+            exercises,
+            arguments.salt,
+            partial_credit=arguments.partial,
+            try_twists=True,
+            progress=show,
+        )
 
 
 def _write_stdout_as_utf8() -> None:

@@ -2,6 +2,7 @@
 
 import csv
 import os
+import re
 import subprocess
 import sys
 from contextlib import chdir
@@ -15,6 +16,8 @@ import pytest
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading import uploads
 from raftkv.classroom.grading.roster import file_warnings, is_undecided, read_class
+from raftkv.classroom.grading.spreadsheet import write_csv
+from raftkv.classroom.site.builder import STUB_COMMANDS
 from raftkv.cli.main import main
 from tests.classroom.grading.rosters import CANVAS, GERMAN_WORKSHEET, MOODLE_EXPORT, PLAIN, WORKSHEET
 
@@ -105,10 +108,10 @@ def test_a_directory_is_matched_by_login_number_address_or_name(directory, tmp_p
     "name",
     [
         *("ex02_vote-1.py", "ex02_vote (2).py", "EX02_Vote.PY", "ex02_vote.py.txt", "ex2.py", "ex02-vote.py"),
-        *("Copy of ex02_vote.py", "hw/src/ex02_vote.py"),
+        *("Copy of ex02_vote.py", "hw/src/ex2.py"),
     ],
 )
-def test_a_renamed_or_nested_file_is_taken_and_reported(name, tmp_path):
+def test_a_renamed_file_is_taken_and_reported(name, tmp_path):
     files = {f"anna/{name}": "A", "anna/ex02_vote.py.old": "old", "anna/ex02_vote.html": "", ".git/HEAD": ""}
     assert matched(tmp_path, files) == ({"anna": "A"}, f"anna: anna/{name} is taken as {VOTE}")
 
@@ -140,6 +143,72 @@ def test_a_bulk_download_is_read_with_any_roster_or_none(kind, packed, wrapper, 
         assert matched(tmp_path, files, roster, packed=packed)[0] == {"anna": "A", "bert": "B"}, roster
     ids = ["mülleranna_1001", "brownbert_1002"] if kind == "canvas" else ["Anna Müller_501", "Bert Brown_502"]
     assert matched(tmp_path, files, packed=packed)[0] == dict(zip(ids, "AB", strict=True))
+
+
+@pytest.mark.parametrize("pattern", ["anna/{}", *(anna for anna, _ in DOWNLOADS.values())])
+@pytest.mark.parametrize("packed", [False, True])
+@pytest.mark.parametrize("inner", [VOTE, f"hw/src/{VOTE}"])
+def test_an_archived_answer_under_its_right_name_gives_no_warning(pattern, packed, inner, tmp_path):
+    files = {pattern.format("raftkv-answers.zip"): zipped({inner: "A"})}
+    assert matched(tmp_path, files, "student,name\nanna,Anna Müller\n", packed=packed) == ({"anna": "A"}, "")
+
+
+def test_a_nested_answer_and_its_equal_copy_give_no_warning(tmp_path):
+    assert matched(tmp_path, {f"anna/hw/{VOTE}": "A", "anna/ex2.py": "A"}) == ({"anna": "A"}, "")
+
+
+STUB = lessons()[2].stub.read_text(encoding="utf-8")
+
+
+@pytest.mark.parametrize(
+    "stub",
+    [
+        STUB,
+        STUB.replace("``raftkv learn", "``./cluster.sh learn"),
+        STUB_COMMANDS.sub("", STUB) + "\n",
+        STUB.replace("\n", "\r\n").encode("utf-8-sig"),
+    ],
+    ids=["kit", "learn start", "browser", "windows"],
+)
+def test_an_untouched_stub_never_wins(stub, tmp_path):
+    files = {
+        f"anna/{VOTE}": stub,
+        "anna/raftkv-answers.zip": zipped({VOTE: "A"}),
+        f"bert/{VOTE}": "B",
+        f"bert/template/{VOTE}": stub,
+    }
+    assert matched(tmp_path, files) == ({"anna": "A", "bert": "B"}, "")
+
+
+def test_a_changed_stub_is_an_answer(tmp_path):
+    begun = STUB.replace("raise NotImplementedError", "return True", 1)
+    answers, warnings = matched(tmp_path, {f"anna/{VOTE}": begun, "anna/old.zip": zipped({VOTE: "A"})})
+    assert answers == {"anna": begun} and "different and not graded: anna/old.zip" in warnings
+
+
+@pytest.mark.parametrize("other", ["README.md", "work.tar.gz", "damaged.zip", "mine.py"])
+def test_a_stub_is_reported_beside_a_file_that_may_hold_the_answer(other, tmp_path):
+    answers, warnings = matched(tmp_path, {f"anna/{VOTE}": STUB, f"anna/{other}": "?"})
+    assert answers == {"anna": STUB}
+    assert not warnings if other == "README.md" else "untouched stub" in warnings and other in warnings
+
+
+@pytest.mark.parametrize("kind", ["moodle", "moodle 3", "moodle flat"])
+@pytest.mark.parametrize("packed", [False, True])
+def test_a_renamed_second_upload_to_moodle_leaves_its_student_undecided(kind, packed, tmp_path):
+    anna, bert = DOWNLOADS[kind]
+    files = {anna.format(VOTE): "old", anna.format("ex02_vote (1).py"): "new"}
+    files |= {bert.format(VOTE): "same", bert.format("ex02_vote (1).py"): "same"}
+    students = read_class(*write(tmp_path, files, WORKSHEET, packed=packed)).students
+    assert [is_undecided(one, 2) for one in students] == [True, False]
+
+
+def test_a_backup_in_a_moodle_folder_does_not_keep_the_answer_from_being_graded(tmp_path):
+    anna, bert = DOWNLOADS["moodle"]
+    files = {anna.format(VOTE): "A", anna.format(f"old/{VOTE}"): "old"}
+    files |= {bert.format(VOTE): "B", bert.format("old.zip"): zipped({VOTE: "old"})}
+    answers, warnings = matched(tmp_path, files, WORKSHEET)
+    assert answers == {"anna": "A", "bert": "B"} and warnings.count("different and not graded") == 2
 
 
 def test_downloads_of_several_assignments_are_joined(tmp_path):
@@ -196,7 +265,7 @@ TWINS = "login,name\nkim1,Kim Lee\nkim2,Kim Lee\n"
         ({VOTE: "?", f"anna_{VOTE}": "A"}, PLAIN, {"anna": "A"}, f"{VOTE} is not graded: it is not in"),
         ({VOTE: "?", f"anna/{VOTE}": "A"}, None, {"class": "?"}, "class is graded as one student"),
         ({f"anna/a/{VOTE}": "1", "anna/ex02_vote-1.py": "2"}, PLAIN, {}, "different files could be"),
-        ({f"anna/a/{VOTE}": "1", "anna/ex02_vote-1.py": "1"}, PLAIN, {"anna": "1"}, "is taken as"),
+        ({"anna/a/ex2.py": "1", "anna/ex02_vote-1.py": "1"}, PLAIN, {"anna": "1"}, "is taken as"),
         (
             {f"anna/{VOTE}": "1", "anna/ex02_vote-1.py": "2"},
             PLAIN,
@@ -292,7 +361,7 @@ def test_canvas_gets_the_named_assignment_and_keeps_its_maximum(graded):
         ["Müller, Anna", "1001", "S01", "anna", "CS 451", POINTS],
         ["Brown, Bert", "1002", "S02", "bert", "CS 451", "0"],
     ]
-    assert "the assignment has 10; --scale" in warnings
+    assert re.search("the assignment has 10; .*--exercise.*--scale", warnings)
     rows, _ = graded(ANNA, CANVAS, "--out", "canvas", "--assignment", "Raft (101)", "--scale")
     assert [row[-1] for row in rows[1:]] == ["10", "10", "0"]
 
@@ -308,6 +377,63 @@ def test_the_moodle_worksheet_is_filled_in_without_its_comments(graded):
     expected = [row[:-1] for row in csv.reader(StringIO(WORKSHEET))]
     expected[1][4], expected[2][4] = "100", "0"
     assert rows == expected
+
+
+@pytest.mark.parametrize(
+    "files",
+    [{}, {"bert/ex00_tape.py": lessons()[0].stub.read_bytes()}, {f"bert/{VOTE}": "B"}],
+    ids=["nothing", "stub", "another week"],
+)
+@pytest.mark.parametrize(
+    ("system", "roster", "grade"),
+    [
+        ("canvas", CANVAS.replace("CS 451,,,", "CS 451,,EX,"), "EX"),
+        ("moodle", GERMAN_WORKSHEET.replace("Abgegeben,,", 'Abgegeben,"3,50",'), "3,50"),
+    ],
+    ids=["canvas", "moodle"],
+)
+def test_a_student_without_an_answer_keeps_a_grade(files, system, roster, grade, graded):
+    rows, warnings = graded(ANNA | files, roster, "--exercise", "0", "--out", system, "--assignment", "Raft")
+    assert POINTS in rows[-1] and "Anna" in str(rows[-1]) and "Bert" not in str(rows)
+    assert f"bert ({grade}); they are left out" in warnings and "gives them 0" not in warnings
+
+
+def test_the_grade_of_another_assignment_does_not_spare_a_student_the_0(graded):
+    rows, warnings = graded({"bert/ex00_tape.py": TAPE}, CANVAS, "--out", "canvas", "--assignment", "Raft")
+    assert [row[-1] for row in rows[2:]] == ["0", POINTS]
+    assert "anna; the import gives them 0" in warnings and warnings.count("anna") == 1
+
+
+@pytest.mark.parametrize("kind", ["canvas", "moodle"])
+def test_a_name_from_a_download_is_not_imported_as_a_username(kind, graded):
+    files = {DOWNLOADS[kind][0].format("ex00_tape.py"): TAPE}
+    roster = write_csv(graded(files, None, "--hand-out")[0])
+    rows, _ = graded(files, roster, "--out", "canvas")
+    assert (rows[0][3], rows[2][3]) == ("SIS Login ID", "")
+    _, errors = graded(files, roster, "--out", "moodle", code=2)
+    assert "Moodle needs a username" in errors and "column twist" in errors
+
+
+@pytest.mark.parametrize(("directory", "username"), [("anna_2", "anna_2"), ("Anna Müller", "")])
+def test_only_a_directory_that_can_be_a_username_is_imported_as_one(directory, username, graded):
+    rows, _ = graded({f"{directory}/ex00_tape.py": TAPE}, None, "--out", "canvas")
+    assert rows[2][3] == username
+
+
+@pytest.mark.parametrize(
+    ("other", "flags", "line"),
+    [
+        ({f"bert/{VOTE}": ""}, [], "exercises 0, 2, with 6 points"),
+        ({}, ["--scale"], "exercise 0, with 2 points"),
+        ({}, [], ""),
+        ({f"bert/{VOTE}": ""}, ["--scale", "--exercise", "0,2"], ""),
+    ],
+)
+def test_the_exercises_that_count_are_named(other, flags, line, graded, tmp_path):
+    flags = ["--out", "canvas", "--assignment", "Raft", "--into", str(tmp_path), *flags]
+    _, errors = graded(ANNA | other, CANVAS, *flags)
+    for text in (errors, (tmp_path / "class.html").read_text(encoding="utf-8")):
+        assert re.findall("counts: (.*) in total", text) == ([line] if line else [])
 
 
 def test_a_moodle_download_alone_gives_a_worksheet(graded):
@@ -330,6 +456,8 @@ def test_other_rosters_give_a_file_for_the_moodle_gradebook(graded):
     ("roster", "flags", "cause"),
     [
         (GERMAN_WORKSHEET, ["--out", "moodle", "--exercise", "14"], "Moodle skips grades above its maximum"),
+        (GERMAN_WORKSHEET, ["--out", "moodle", "--exercise", "14"], "check that --exercise names"),
+        ("student,twist\nanna,witness\n", ["--out", "canvas", "--scale"], "column twist"),
         ("name\nAnna\n", ["--out", "moodle"], "Moodle needs a username"),
         (PLAIN, ["--out", "canvas", "--scale"], "--scale needs the assignment's maximum"),
         (PLAIN, ["--scale"], "--scale needs --out"),
