@@ -50,15 +50,18 @@ class DurabilityCheck(Listener):
         is_vote = candidate != NO_NODE
         # A vote is compared with the disk itself, and any other message with the WAL's own record.
         term, vote, _commit = _after_power_loss(member).hard_state if is_vote else wal.hard_state
+        if is_vote and (term > message.term or (term, vote) == (message.term, candidate)):
+            # The vote, or a later term, may have been saved ahead of Writes that wait for space. The ledger
+            # has not seen such a vote yet, but its candidate may count it.
+            self._ledger.votes.setdefault((message.source, message.term), candidate)
+            return
         if term > message.term:
             return  # a later term has replaced what the message promises
         found = ""  # what the disk holds instead
         if term < message.term:
             found = f"term {term}"
-        elif is_vote and vote != candidate:
+        elif is_vote:
             found = f"a vote for n{vote}" if vote else "no vote"
-        elif is_vote:  # it may have been saved ahead of Writes that wait for space, unseen by the ledger
-            self._ledger.votes.setdefault((message.source, term), candidate)
         elif type(message) is AppendEntriesReply and message.success and wal.last_index < message.index:
             found = f"entries up to {wal.last_index}"
         if found:

@@ -15,6 +15,7 @@ from raftkv.server.node.writer import Writer
 from raftkv.server.storage import wal
 from raftkv.server.storage.wal import Wal
 from tests.lab.mutation import mutate
+from tests.lab.sim.checks.scenarios import script
 from tests.lab.sim.cluster import SimCluster
 
 
@@ -109,3 +110,47 @@ def test_vote_saved_ahead_of_entries_on_a_full_disk_counts(monkeypatch: pytest.M
     assert result.passed, f"{result.check}: {result.detail}"
     assert gone_ahead, "no vote went ahead"
     assert result.coverage["vote went ahead of entries on a full disk"]
+
+
+# While n3's disk hangs, it votes for n1 in term 4, and for n2 in term 5. Then only term 5 is saved.
+VOTE_BEHIND_A_LATER_TERM = script(
+    "seed 1",
+    "option segment-bytes 2048",
+    "at 1.5 transfer n1",
+    "at 2 full-disk n3 for 4",
+    *["at 2 c1 via n1 put k1 v*900"] * 9,
+    "at 2.2 hung-disk n3 for 2.3",
+    "at 2.5 transfer n2",
+    "at 2.9 drift n1 0.3",
+    "at 2.9 hold n2>n1 vote for 3",
+    "at 2.9 hold n1>n2 vote for 3",
+    "at 2.9 hold n3>n2 vote-reply for 3",
+    "at 3 transfer n1",
+    end=5,
+)
+
+
+def test_vote_counts_although_the_disk_already_has_a_later_term(monkeypatch: pytest.MonkeyPatch) -> None:
+    late_votes, sent = [], DurabilityCheck.sent
+
+    def noting(check: DurabilityCheck, message: Message) -> None:
+        is_vote = type(message) is RequestVoteReply and message.granted
+        if is_vote and check._world.members[message.source].node.wal.hard_state.term > message.term:
+            late_votes.append((message.source, message.target))
+        sent(check, message)
+
+    monkeypatch.setattr(DurabilityCheck, "sent", noting)
+    result = run_scenario(parse_scenario(VOTE_BEHIND_A_LATER_TERM))
+    assert result.passed, f"{result.check}: {result.detail}"
+    assert late_votes == [(3, 1)]
+
+
+def test_late_refusal_that_is_counted_as_a_vote_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The check sees n3 refuse its vote, and n1 gets a reply that grants it."""
+    sent = DurabilityCheck.sent
+
+    def refusing(check: DurabilityCheck, message: Message) -> None:
+        sent(check, message._replace(granted=False) if type(message) is RequestVoteReply else message)
+
+    monkeypatch.setattr(DurabilityCheck, "sent", refusing)
+    assert run_scenario(parse_scenario(VOTE_BEHIND_A_LATER_TERM)).check == "rule leader_has_majority"
