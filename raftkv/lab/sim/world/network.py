@@ -2,8 +2,9 @@
 
 Messages are encoded with the real codec. A link preserves their order, like a TCP stream, unless reordering
 is enabled. A message on a cut link or to a stopped member is lost, and the sender is notified once per
-outage, as by a broken connection. Each link starts with the nodes' real handshake, which is repeated when
-either end restarts. Messages can also be held back and delivered much later; see ``held_messages.py``.
+outage, as by a broken connection, and again when the outage ends. Each link starts with the nodes' real
+handshake, which is repeated when either end restarts. Messages can also be held back and delivered much
+later; see ``held_messages.py``.
 """
 
 import asyncio
@@ -87,6 +88,10 @@ class SimNetwork:
             (source, target): sender for (source, target), sender in self._streams.items() if target != member
         }
         self.events.attached(member)
+        # Like the real transport, a peer that could not reach the member connects as soon as it is up.
+        for source, target in self._down:
+            if target == member:
+                self._connect((source, target))
 
     def detach(self, member: int) -> None:
         """Disconnect a stopped member. Peers that can reach its host soon get "connection refused"."""

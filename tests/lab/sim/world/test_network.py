@@ -185,6 +185,16 @@ def test_stopped_member_gets_no_messages_or_events(net: Net) -> None:
     assert net.hosts[1].events == [(2, PeerEvent.GONE), (2, PeerEvent.UNREACHABLE)]
 
 
+def test_sender_learns_that_an_unreachable_member_has_started(net: Net) -> None:
+    net.loop.run_until_complete(net.transports[2].close())
+    net.send(1, 2, 1)
+    net.run(1)
+    net.transports[2].start(net.hosts[2])
+    net.run(2 * RECONNECT_SECONDS)
+    assert net.hosts[1].events[-2:] == [(2, PeerEvent.UNREACHABLE), (2, PeerEvent.CONNECTED)]
+    assert net.transports[1].connection(2) is not None
+
+
 def test_isolated_member_does_not_learn_that_a_peer_stopped(net: Net) -> None:
     net.network.cut([(2, 1)])
     net.loop.run_until_complete(net.transports[2].close())
