@@ -79,6 +79,27 @@ ALARM = script(
     end=6,
 )
 
+# The alarm is cleared between a tick and the lessor's next check for expired leases.
+CLEARED_ALARM = script(
+    "workload api",
+    "network 10ms..10ms",
+    "at 1 c1 via n1 grant ID=7 TTL=2",
+    "at 1 c1 via n1 alarm action=activate alarm=corrupt",
+    "at 5.1 c1 via n1 alarm action=deactivate alarm=corrupt",
+    end=6,
+)
+
+# The leader offers its snapshot before n1 has started for the first time.
+LATE_MEMBER = script(
+    "seed 732934",
+    "workload sessions",
+    "option election-timeout 3000",
+    "option snapshot-count 1",
+    "disk 135ms..270ms",
+    "at 0 slow-disk n1 10 for 1",
+    end=0.1,
+)
+
 BUGS = [
     ("lease expiry", ALARM, Lessor, "_expire_due", "self._machine.alarms.check", "str"),
     ("snapshot content", BACKUP, SnapshotDraft, "finish", "self._encoder.end()", "bytes(8)"),
@@ -149,6 +170,25 @@ def play(text):
 def test_correct_store_passes(text):
     result = play(text)
     assert result.passed, f"{result.check}: {result.detail}"
+
+
+@pytest.mark.parametrize(
+    ("text", "bug", "check"),
+    [
+        (CLEARED_ALARM, (Lessor, "_expire_due", "self._machine.alarms.check", "str"), "lease expiry"),
+        (
+            LATE_MEMBER,
+            (Inbox, "_drain_peer_events", "self._core.report(peer, PeerEvent.SNAPSHOT_FAILED)", "pass"),
+            "liveness of requests",
+        ),
+    ],
+    ids=["an expiry just after an alarm", "a member that has missed an offer"],
+)
+def test_rare_situation_passes_and_fails_with_its_bug(monkeypatch, text, bug, check):
+    result = play(text)
+    assert result.passed, f"{result.check}: {result.detail}"
+    mutate(monkeypatch, *bug)
+    assert play(text).check == check
 
 
 @pytest.mark.parametrize(

@@ -88,6 +88,8 @@ class LeaseCheck(StepCheck):
                 self._timers[number] = _Timer(self.probe.local_time(), lease.seconds, self._grace)
 
     def applied(self, entry: Entry) -> None:
+        if not self._machine.alarms.raised(AlarmType.CORRUPT):
+            self._corrupt_ticks = 0  # the lessor may resume before the next tick
         self._read_leases()
 
     def installed(self, snapshot: Snapshot) -> None:
