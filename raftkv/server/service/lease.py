@@ -60,7 +60,7 @@ class LeaseService:
     All methods raise NodeStopped. ``grant`` and ``revoke`` raise RequestError (rejected, no effect),
     RequestTimedOut (outcome unknown), or NoSpace and TooManyRequests (definitely not applied). ``keep_alive``
     and ``time_to_live`` raise NoLeader, RequestTimedOut and PermissionDenied. A renewal that must clear a
-    checkpoint is a write, and can also raise TooManyRequests.
+    checkpoint is a write, and can also raise TooManyRequests and NoSpace.
     """
 
     def __init__(self, node: Node) -> None:

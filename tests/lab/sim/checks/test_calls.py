@@ -178,6 +178,18 @@ RENEWAL_AT_FULL_LEADER = api(
     end=4,
 )
 
+RENEWAL_ON_A_FULL_DISK = api(
+    "option checkpoint-seconds 1",
+    "option segment-bytes 2048",
+    *at_n1("grant ID=1 TTL=60", "grant ID=2 TTL=1"),
+    *[f"at {at} c4 via n1 keepalive ID=2" for at in (1.5, 2, 2.5, 3)],  # so it gets no checkpoint
+    "at 3 full-disk n1 for 2",
+    *["at 3 c1 via n1 put key=a value=v*900"] * 6,
+    "at 3.2 c2 via n1 renew 2 1",
+    "at 3.2 c3 via n2 renew 1",
+    end=5,
+)
+
 BUGS += [
     ("durability", PASSWORDS, AuthService, "user_change_password", 'else ""', 'else await self._hash("")'),
     ("durability", PASSWORDS, AuthService, "user_add", "elif request.hashedPassword", "elif False"),
@@ -189,8 +201,12 @@ BUGS += [
 
 @pytest.mark.parametrize(
     ("text", "error"),
-    [(watch_across_snapshot("root"), errors.LoginRequired), (RENEWAL_AT_FULL_LEADER, errors.TooManyRequests)],
-    ids=["a snapshot hides who the user is", "the leader cannot clear a checkpoint"],
+    [
+        (watch_across_snapshot("root"), errors.LoginRequired),
+        (RENEWAL_AT_FULL_LEADER, errors.TooManyRequests),
+        (RENEWAL_ON_A_FULL_DISK, errors.NoSpace),
+    ],
+    ids=["a snapshot hides who the user is", "the leader cannot clear a checkpoint", "its disk is full"],
 )
 def test_stream_may_end_for_a_rare_reason(monkeypatch, text, error):
     answers, closed = [], CallErrorCheck._closed
@@ -212,6 +228,19 @@ def test_renewal_that_is_refused_without_a_reason_fails(monkeypatch):
 
     monkeypatch.setattr(Node, "forward_to_leader_with_retry", refuse)
     result = run_scenario(parse_scenario(api(*at_n1("grant ID=1 TTL=60"), "at 2 c2 via n2 renew 1")))
+    assert result.check == "call status", result.detail
+
+
+def test_full_disk_excuses_no_refusal_of_a_renewal_that_writes_nothing(monkeypatch):
+    keep_alive_once = LeaseService.keep_alive_once
+
+    async def refuse_on_a_full_disk(service, request):
+        if not service._node.wal.has_space:
+            raise errors.NoSpace("no space for the WAL")
+        return await keep_alive_once(service, request)
+
+    monkeypatch.setattr(LeaseService, "keep_alive_shared", refuse_on_a_full_disk)
+    result = run_scenario(parse_scenario(RENEWAL_ON_A_FULL_DISK.replace("renew 2 1", "renew 2")))
     assert result.check == "call status", result.detail
 
 

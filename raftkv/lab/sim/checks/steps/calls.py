@@ -104,19 +104,26 @@ class CallOptionsCheck(StepCheck):
 
 
 class _RefusedRenewals:
-    """When any leader last refused a renewal, because its log had no room to clear the lease's checkpoint."""
+    """When any leader last refused a renewal, because it had no room to clear the lease's checkpoint."""
 
     def __init__(self, world: World) -> None:
         self._loop = world.loop
-        self.last_at = -inf
+        self._last_at: dict[type[errors.RaftKvError], float] = {}  # by the error that the client gets
 
     async def record(self, propose: Callable[[object], Awaitable[object]], command: object) -> object:
-        """Propose a command, and note the time if too many bytes are uncommitted."""
+        """Propose a command, and note the time if too many bytes are uncommitted or the WAL has no space."""
         try:
             return await propose(command)
         except errors.TooManyRequests:
-            self.last_at = self._loop.now
+            self._last_at[errors.TooManyRequests] = self._loop.now
             raise
+        except errors.NoSpace:
+            self._last_at[errors.NoSpace] = self._loop.now
+            raise
+
+    def errors_since(self, time: float) -> set[object]:
+        """Return the errors with which a renewal has been refused at or after ``time``."""
+        return {error for error, refused_at in self._last_at.items() if refused_at >= time}
 
 
 class CallErrorCheck(StepCheck):
@@ -205,8 +212,7 @@ class CallErrorCheck(StepCheck):
         states = history_of(self.world).between(call.before, call.after)
         allowed = _errors_in_model(stream, states, has_responded=stream in self._has_responded)
         if isinstance(call.request, LeaseKeepAliveRequest):
-            if self._refused_renewals.last_at >= call.begun:
-                allowed.add(errors.TooManyRequests)
+            allowed |= self._refused_renewals.errors_since(call.begun)
         elif stream.has_met_snapshot and may_be_another_user(call.user, states):
             allowed.add(errors.LoginRequired)
         return allowed
