@@ -20,6 +20,9 @@ _COMMAND_WIDTH = 120
 _MIN_PORT, _MAX_PORT = 10_000, 32_768
 """Range of ``free_ports``. Ephemeral ports start at 32768 on Linux and at 49152 on macOS and Windows."""
 
+_RESERVATION_OFFSET = 32_768
+"""Added to a port to get the UDP port that reserves it, which lies outside the range of ``free_ports``."""
+
 _MAX_RESERVED = 100
 """Ports reserved per process; beyond it the oldest is released. Each reservation is an open file."""
 
@@ -54,10 +57,10 @@ def _can_listen(port: int) -> bool:
 
 
 def free_ports(count: int) -> list[int]:
-    """Return unused ports, reserved against other callers of this function while this process lives.
+    """Return ports that are unused for both TCP and UDP, and reserve them while this process lives.
 
     The reservation keeps concurrent test runs apart, even while a member is down or not yet started. It
-    covers only the last hundred ports, and does not stop other programs.
+    covers only the last hundred ports, and stops only other callers of this function.
 
     The ports lie below the ephemeral range. An ephemeral port could become the local end of a client
     connection while its member is down, and block the restart. Each pytest-xdist worker, with its child
@@ -76,14 +79,18 @@ def free_ports(count: int) -> list[int]:
 
 
 def _reserve(port: int) -> bool:
-    """Reserve a port by binding the UDP port of the same number. Return False if another process has it.
+    """Reserve a port. Return False if another process has reserved it, or uses it for UDP.
 
-    raftkv does not use UDP, so this does not disturb a server on the TCP port. The reservation is visible to
-    the processes of all users, and is released however this process exits.
+    The reservation is a bound UDP port, so it is visible to the processes of all users, and is released
+    however this process exits. It has another number, because a server may need both TCP and UDP on its port.
     """
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as lock:
+    with (
+        socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as lock,
+        socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe,
+    ):
         try:
-            lock.bind((HOST, port))
+            lock.bind((HOST, port + _RESERVATION_OFFSET))
+            probe.bind((HOST, port))
         except OSError:
             return False
         _reserved.append(lock.detach())
@@ -97,7 +104,7 @@ def turn_to_start(ports: Sequence[int], seconds: float) -> Iterator[None]:
     """Let the clusters of all users start on the usual ports one at a time. Wait at most ``seconds``.
 
     Two that start at once would both find the ports free, and each would get some of them. The lock is a UDP
-    port, as in ``_reserve``. Other ports are not locked, because the caller may have reserved them.
+    port, as in ``_reserve``. Other ports are not locked.
     """
     if set(ports).isdisjoint(DEFAULT_PORTS):
         yield

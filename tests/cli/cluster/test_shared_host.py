@@ -17,7 +17,6 @@ from raftkv.lab.cluster import LocalCluster, advice, free_ports, launcher
 from raftkv.lab.cluster.cluster import member_command
 from raftkv.lab.cluster.errors import PortsInUse
 from raftkv.lab.cluster.layout import MARKER, load
-from raftkv.lab.cluster.ports import _reserved
 from raftkv.platform import files
 from tests.cli.command import SECONDS, Here, follow, must, ports_text
 
@@ -226,7 +225,6 @@ def test_a_plain_up_works_after_a_move_that_failed(mine, monkeypatch, failing):
 
 def test_of_two_clusters_that_start_at_once_one_runs_and_one_gets_advice(mine, theirs, monkeypatch):
     usual = free_ports(2)
-    socket.close(_reserved.pop())  # nobody reserves the usual ports
     monkeypatch.setattr("raftkv.lab.cluster.ports.DEFAULT_PORTS", usual[-1:])
     clusters = [LocalCluster.open_or_create(one.root, 1, usual) for one in (mine, theirs)]
     with ThreadPoolExecutor() as pool:

@@ -90,6 +90,15 @@ def test_concurrent_processes_get_disjoint_ports(monkeypatch: pytest.MonkeyPatch
     assert all(ports._reserve(port) for port in theirs), "they are free again"
 
 
+def test_free_ports_are_free_for_udp_too() -> None:
+    (port,) = ports.free_ports(1)
+    with socket.socket(type=socket.SOCK_DGRAM) as gossip:
+        gossip.bind(("127.0.0.1", port))
+        socket.close(ports._reserved.pop())
+        assert not ports._reserve(port)
+    assert ports._reserve(port)
+
+
 def test_only_the_latest_ports_stay_reserved(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ports, "_MAX_RESERVED", len(ports._reserved) + 2)
     before = len(ports._reserved)
