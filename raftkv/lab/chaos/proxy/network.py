@@ -61,6 +61,12 @@ class Network:
         for proxy in self._proxies.get(node, ()):
             proxy.node_stopped()
 
+    def check_nodes(self) -> None:
+        """Make each proxy accept connections now if its node listens on that port."""
+        for proxies in self._proxies.values():
+            for proxy in proxies:
+                proxy.check_node()
+
     async def remove(self, node: str) -> None:
         """Close a node's proxies."""
         for proxy in self._proxies.pop(node, ()):

@@ -8,6 +8,7 @@ from typing import Protocol, cast
 from raftkv.lab.chaos.proxy.connection import Connection
 from raftkv.lab.chaos.proxy.link import Link
 from raftkv.lab.chaos.proxy.listener import ProxyListener
+from raftkv.lab.cluster.ports import is_listening
 
 MAX_CONNECTIONS = 4096
 """Connections per proxy, including hung ones. Further connections are reset."""
@@ -85,6 +86,14 @@ class Proxy:
         """Record that the node is not listening, and try to connect until it is."""
         if self._reconnect_task is None and self._listener is not None:
             self._reconnect_task = asyncio.get_running_loop().create_task(self._reconnect())
+            self.regulate()
+
+    def check_node(self) -> None:
+        """Start listening now if the node does, instead of after the next attempt to connect to it."""
+        _host, port = self._address
+        if self._reconnect_task is not None and is_listening(port):
+            self._reconnect_task.cancel()
+            self._reconnect_task = None
             self.regulate()
 
     def regulate(self) -> None:

@@ -8,8 +8,11 @@ import pytest
 
 from raftkv.cli.main import main
 from raftkv.lab.chaos.nemesis.catalogue import kinds_for
+from raftkv.lab.chaos.options import RunOptions
 from raftkv.lab.chaos.proxy.network import CLIENTS
+from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.systems.user_class.adapter import Adapter
+from raftkv.lab.chaos.systems.user_class.build import build
 from raftkv.lab.chaos.systems.user_class.cluster import CustomCluster
 from raftkv.lab.cluster.processes import command_line
 from tests.lab.chaos.counted import end_runs_on_a_count
@@ -183,6 +186,70 @@ async def test_a_cut_of_the_clients_link_does_not_hide_a_role_that_is_asked_at_t
         assert [state.role for state in await cluster.poll()] == [""]
     finally:
         await cluster.teardown()
+
+
+CONNECTS_IN_SETUP = """
+import socket
+
+class Connecting(Initiated):
+    shared_port = True
+
+    def command(self, node):
+        return [sys.executable, "-m", "http.server", "-b", node.host, node.port]
+
+    def setup_cluster(self, node):
+        self.first = node
+        for one in node.cluster:
+            socket.create_connection(one.address).close()
+            socket.create_connection(one.peer_address).close()
+"""
+
+
+async def test_proxies_accept_in_setup_cluster_before_they_would_try_their_node_again(tmp_path, monkeypatch):
+    monkeypatch.setattr("raftkv.lab.chaos.proxy.proxy.RECONNECT_SECONDS", 3600)
+    (tmp_path / "hooks.py").write_text(HOOKS + CONNECTS_IN_SETUP)
+    cluster = CustomCluster(Adapter(f"{tmp_path / 'hooks.py'}:Connecting"), 2, tmp_path, Random(0))
+    await cluster.setup()
+    try:
+        assert cluster.network.listens
+    finally:
+        await cluster.teardown()
+
+
+SIDE_DOOR = """
+NODE = '''
+import socket, sys, time
+port, extra_port, first_extra_port = map(int, sys.argv[1:])
+door = socket.create_server(("127.0.0.1", extra_port))
+first_door = ("127.0.0.1", first_extra_port)
+while extra_port != first_extra_port and (link := socket.socket()).connect_ex(first_door):
+    time.sleep(0.01)
+server = socket.create_server(("127.0.0.1", port))
+while True:
+    server.accept()[0].close()
+'''
+
+class SideDoor(Initiated):
+    def command(self, node):
+        return [sys.executable, "-c", NODE, node.port, node.extra_ports[0], node.cluster[0].extra_ports[0]]
+"""
+
+
+async def test_a_connection_to_an_extra_port_is_noted_only_if_it_crosses_a_cut(tmp_path):
+    (tmp_path / "hooks.py").write_text(HOOKS + SIDE_DOOR)
+    parts = build(RunOptions(f"{tmp_path / 'hooks.py'}:SideDoor", 3, "append", "partition", 1, 0, tmp_path))
+    await parts.system.setup()
+    try:
+        notes = []
+        for link in (("n2", "n3"), (CLIENTS, "n1"), ("n1", "n3")):
+            parts.system.block([link])()  # it raises if the fault does not count
+            parts.clients.conclude(record := Record({}))
+            notes.append(record.facts.get("notes", []))
+    finally:
+        await parts.system.teardown()
+    assert notes[:2] == [[], []]
+    (note,) = notes[2]
+    assert "extra_ports" in note and note.endswith("(n1-n3)")
 
 
 def test_faults_that_depose_the_leader_outlast_a_slow_election(tmp_path):

@@ -90,7 +90,7 @@ class CustomClients(KeyedClients[Call]):
         return call
 
     def conclude(self, record: Record) -> None:
-        """Also record which of the two proxied addresses had no traffic, since faults there had no effect."""
+        """Also record where network faults had no effect: on unused addresses, and on extra ports."""
         super().conclude(record)
         unused = []
         if not self._cluster.network.was_used(by_clients=True):
@@ -98,6 +98,11 @@ class CustomClients(KeyedClients[Call]):
         if not self._cluster.network.was_used(by_clients=False):
             unused.append("peer_address")
         record.facts["unused_addresses"] = unused
+        if uncut := ", ".join("-".join(pair) for pair in sorted(self._cluster.uncut_pairs)):
+            record.facts.setdefault("notes", []).append(
+                "partitions were incomplete: nodes stayed connected through extra_ports, "
+                f"which network faults do not reach ({uncut})"
+            )
 
     def _validated(self, f: str, result: Any) -> Any:
         """Return a result as a JSON value, or None if it is ignored. Raises ``ChaosError`` if it is wrong."""

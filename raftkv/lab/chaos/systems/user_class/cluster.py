@@ -36,6 +36,7 @@ class CustomCluster(LocalSystem[LocalNode]):
         self.adapter = adapter
         self.election_seconds = adapter.election_seconds
         self.views: dict[str, Node] = {}  # each node as the user's class sees it
+        self.uncut_pairs: set[tuple[str, str]] = set()  # nodes that an extra port connected across a cut
         self._commands: dict[str, list[str]] = {}
         self._problems: dict[str, str] = {}  # each node's last poll result or error, in words
         self._claimants: list[str] = []  # the nodes that claim to lead, oldest claim first
@@ -72,8 +73,10 @@ class CustomCluster(LocalSystem[LocalNode]):
             self._raise_if_exited()
         if hasattr(self.adapter.user, "setup_cluster"):
             await self._wait_until_listening()
+            self.network.check_nodes()  # no waiting for a peer port, which a node may open later, or never
             await self.adapter.hook("setup_cluster", views[0])
         await self._wait_until_ready()
+        self.network.check_nodes()
         await self.adapter.hook("setup_data", self.views[await self.leader()])
 
     async def _wait_until_listening(self) -> None:
@@ -136,7 +139,10 @@ class CustomCluster(LocalSystem[LocalNode]):
         return undo_and_verify
 
     def _verify_no_bypass(self, links: Sequence[LinkId]) -> None:
-        """Raise ``FaultFailed`` if a node is connected across a cut, other than through a peer proxy."""
+        """Raise ``FaultFailed`` if a node is connected across a cut, other than through a peer proxy.
+
+        A connection to an extra port is only noted, because such a port has no proxy that it could use.
+        """
         pairs = {
             (source, target) for source, target in links if source in self.views and target in self.views
         }
@@ -145,9 +151,12 @@ class CustomCluster(LocalSystem[LocalNode]):
             process = self.by_name[source].process
             connected = set() if process is None else connected_ports(process.pids())
             for target in self.views.values():
+                if (source, target.name) not in pairs:
+                    continue
+                if connected.intersection(target.extra_ports):
+                    self.uncut_pairs.add((min(source, target.name), max(source, target.name)))
                 _host, client_proxy_port = target.address
-                bypassing_ports = {target.port, target.peer_port, client_proxy_port}
-                if (source, target.name) in pairs and connected & bypassing_ports:
+                if connected & {target.port, target.peer_port, client_proxy_port}:
                     raise FaultFailed(
                         f"{source} was connected to {target.name} during the cut, but not through its "
                         "peer_address; nodes must reach each other only there"
