@@ -91,9 +91,13 @@ def cluster_flags(words: Sequence[str]) -> tuple[str, ...]:
     match words:
         case [] | ["demo", *_] | ["snapshot", "restore", *_] | ["history", "check", *_]:
             return ()
-        case ["wal", *_] | ["snapshot", "take", *_]:
+        case ["wal", *_]:
             return ("--data",)
-        case ["status" | "top" | "log" | "doctor", *_]:
+        case ["status" | "top" | "log" | "doctor" | "leader" | "add" | "remove", *_] | [
+            "snapshot",
+            "take",
+            *_,
+        ]:
             return ("--data", "--user")
     if words[0] in (*_KEYS.names, *_ADMIN.names, "shell"):
         return ("--data", "--user", "--endpoints")

@@ -7,6 +7,8 @@ from raftkv.cli.args import (
     DATA,
     JSON,
     MEMBER_NAME,
+    PASSWORD,
+    USER,
     LazyHandler,
     client_subcommand,
     nested,
@@ -102,9 +104,8 @@ def _add_snapshot(subparsers: Any) -> None:
     restore = LazyHandler("admin.snapshot.restore_member")
     _add_restore_arguments(subcommand(snapshot, "restore", text, restore, file, JSON, intermixed=True))
     text = "make a member of the local cluster take a Raft snapshot now"
-    subcommand(
-        snapshot, "take", text, LazyHandler("cluster.members.run", "take_snapshot"), MEMBER_NAME, DATA, JSON
-    )
+    take = LazyHandler("cluster.members.run", "take_snapshot")
+    subcommand(snapshot, "take", text, take, MEMBER_NAME, USER, PASSWORD, DATA, JSON)
 
 
 def _add_restore_arguments(parser: ArgumentParser) -> None:

@@ -17,7 +17,8 @@ from raftkv.cli.progress import StatusLine
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster import Layout, LocalCluster, advice, default_root
 from raftkv.lab.cluster.clients import Clients
-from raftkv.lab.cluster.errors import command_hint
+from raftkv.lab.cluster.creation import are_free
+from raftkv.lab.cluster.errors import NoCluster, command_hint
 from raftkv.lab.cluster.layout import DEFAULT_PORTS, parse_ports
 from raftkv.platform import console
 
@@ -41,9 +42,27 @@ def cluster_directory(arguments: argparse.Namespace) -> Path:
 
 
 def requested_ports(arguments: argparse.Namespace) -> tuple[int, ...]:
-    """Return the members' ports from ``--ports`` or ``RAFTKV_PORTS``, or () if none are listed."""
+    """Return the members' ports from ``--ports`` or ``RAFTKV_PORTS``, or () if none are listed.
+
+    The variable is only a default, so it is ignored for an existing cluster that cannot take its ports.
+    """
     text = _ports_option(arguments)
-    return () if text in ("", AUTO) else parse_ports(text)
+    ports = () if text in ("", AUTO) else parse_ports(text)
+    if ports and not arguments.ports and _keeps_other_ports(cluster_directory(arguments), ports):
+        print_stderr("RAFTKV_PORTS is ignored, because this cluster already has other members or ports")
+        return ()
+    return ports
+
+
+def _keeps_other_ports(root: Path, ports: tuple[int, ...]) -> bool:
+    """Return whether ``root`` has a cluster that neither uses ``ports`` nor would move to them."""
+    try:
+        cluster = LocalCluster.open(root)
+    except NoCluster:
+        return False
+    own_ports = cluster.layout.ports
+    would_move = len(ports) == len(own_ports) and not are_free(cluster.stopped_members())
+    return ports != own_ports and not would_move
 
 
 def wants_any_ports(arguments: argparse.Namespace) -> bool:

@@ -118,13 +118,14 @@ def _add_views(subparsers: Any) -> None:
 
 
 def _add_membership(subparsers: Any) -> None:
-    leader = subcommand(subparsers, "leader", "print or change the leader", _members("leader"), *_CLUSTER)
+    text = "print or change the leader"
+    leader = subcommand(subparsers, "leader", text, _members("leader"), *_CLUSTER_WITH_LOGIN)
     leader.add_argument("--transfer", metavar="NAME", help="transfer leadership to this member")
     text = "add a voting member to the local cluster and start it"
-    add = subcommand(subparsers, "add", text, _members("add"), *_CLUSTER)
+    add = subcommand(subparsers, "add", text, _members("add"), *_CLUSTER_WITH_LOGIN)
     add.add_argument("--ports", metavar="C,P", help="its client port and peer port (default: the next ones)")
     text = "remove a member from the local cluster and delete its data"
-    subcommand(subparsers, "remove", text, _members("remove"), *_ONE_MEMBER)
+    subcommand(subparsers, "remove", text, _members("remove"), MEMBER_NAME, *_CLUSTER_WITH_LOGIN)
 
 
 def _add_process_faults(subparsers: Any) -> None:

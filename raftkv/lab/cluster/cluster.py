@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from raftkv.client import OutcomeUnknown, SyncClient
+from raftkv.client import OutcomeUnknown
 from raftkv.errors import NoLeader, RaftKvError
 from raftkv.lab.cluster import advice, creation, launcher, processes
 from raftkv.lab.cluster import layout as layouts
@@ -320,8 +320,7 @@ class LocalCluster:
 
     def has_quorum(self, name: str) -> bool:
         """Return whether a majority of a member's voters is running. A forced cluster has fewer of them."""
-        member = self.layout.member(name)
-        listed = fetch_member_list(SyncClient([member.client_url], _STATUS_SECONDS, tls=member.tls))
+        listed = fetch_member_list([self.layout.member(name)], _STATUS_SECONDS)
         voters = [one.peer_url for one in listed if not one.is_learner]
         voters = voters or [member.peer_url for member in self.layout.members]
         running = [one for one in self.processes() if one.pid and not one.paused and one.peer_url in voters]
@@ -520,8 +519,7 @@ class LocalCluster:
         """Return the membership as the leader knows it, or else another member; none if nobody tells."""
         view = self.look()
         names = [view.leader] if view.leader else [one.name for one in view.members if one.member_id]
-        asked = [self.layout.member(name) for name in names]
-        return fetch_member_list(self.clients.of(asked, _STATUS_SECONDS)) if asked else []
+        return fetch_member_list([self.layout.member(name) for name in names], _STATUS_SECONDS)
 
     def faults(self) -> ClusterFaults:
         """Return the fault-injection client. Raises ``WrongArguments`` without ``--chaos``."""
@@ -605,13 +603,19 @@ class LocalCluster:
         )
 
     def _check_data(self, members: Sequence[MemberPlace]) -> None:
-        """Raise ``DataLost`` if one of these members has lost its data while others still have theirs."""
+        """Raise ``DataLost`` if one of these members has lost its data while others still have theirs.
+
+        If no member has any data, prepare for a new cluster instead.
+        """
         layout = self.layout
         lost = next(filter(layout.has_lost_data, members), None)
-        if lost is None:
-            return
         if not any(map(layout.has_data, layout.members)):
-            self._say("the data of all members is missing, so the cluster starts empty")
+            if lost is not None or layout.changed:
+                self._say("the data of all members is missing, so the cluster starts empty")
+            if layout.changed:  # there is no cluster left to join, so today's members found one
+                self._save(layout._replace(changed=False))
+            return
+        if lost is None:
             return
         listed = self.member_list()
         lines = [
@@ -638,7 +642,8 @@ class LocalCluster:
             self._settle_move()
             must_move = not creation.are_free(self.stopped_members())
             if ports and (not must_move or len(ports) != len(layout.ports)):
-                raise creation.mismatch(layout, f"uses the ports {','.join(map(str, layout.ports))}")
+                difference = f"uses the ports {','.join(map(str, layout.ports))}"
+                raise creation.mismatch(layout, difference, "--ports")
             if not must_move:
                 return
             self.check_stopped()

@@ -124,17 +124,20 @@ def check_matches(layout: Layout, size: int | None, *, temporary: bool, tls: boo
         words = ["add"] if size > len(layout.members) else ["remove", "NAME"]
         change = advice.commands_for(layout, [words], to_delete=True)
         difference = f"has {len(layout.members)} members, not {size}"
-        raise mismatch(layout, f"{difference}; to change that by one while it runs: {change}")
+        raise mismatch(
+            layout, f"{difference}; to change that by one while it runs: {change}", "-n and --ports"
+        )
     if temporary and not layout.temporary:
-        raise mismatch(layout, "is not temporary")
+        raise mismatch(layout, "is not temporary", "--tmp")
     if tls and not layout.tls:
-        raise mismatch(layout, "was created without TLS")
+        raise mismatch(layout, "was created without TLS", "--tls")
 
 
-def mismatch(layout: Layout, difference: str) -> WrongArguments:
+def mismatch(layout: Layout, difference: str, option: str) -> WrongArguments:
     """Return the error for an option that an existing cluster cannot take."""
     return WrongArguments(
-        f"the cluster in {layout.root} {difference}; to create another one, choose a directory with --data "
+        f"the cluster in {layout.root} {difference}; to use it as it is, leave out {option}; "
+        "to create another one, choose a directory with --data "
         f"or remove this one: {advice.commands_for(layout, [['clean']])}"
     )
 

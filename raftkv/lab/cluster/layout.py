@@ -63,6 +63,13 @@ class MemberPlace(NamedTuple):
         return Tls(cacert=f"{self.certs}/ca.pem") if self.certs else None
 
     @property
+    def peer_tls(self) -> Tls | None:
+        """TLS settings with which the member's peer port accepts a request, or None without TLS."""
+        if not self.certs:
+            return None
+        return Tls(f"{self.certs}/peer-ca.pem", f"{self.certs}/peer.pem", f"{self.certs}/peer-key.pem")
+
+    @property
     def _scheme(self) -> str:
         return "https" if self.certs else "http"
 

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from raftkv.client import SyncClient
 from raftkv.lab.cluster.advice import commands
 from raftkv.lab.cluster.cluster import LocalCluster
 from raftkv.lab.cluster.errors import command_hint
@@ -64,8 +63,8 @@ def survey(layout: Layout) -> Quorum:
 def _voters(layout: Layout, unreachable: Sequence[str]) -> list[str]:
     """Return the voters as a member lists them, or else all members. They differ during a recovery."""
     names = {member.peer_url: member.name for member in layout.members}
-    urls = [member.client_url for member in layout.members if member.name not in unreachable]
-    listed = fetch_member_list(SyncClient(urls, ANSWER_SECONDS, tls=layout.members[0].tls)) if urls else []
+    reachable = [member for member in layout.members if member.name not in unreachable]
+    listed = fetch_member_list(reachable, ANSWER_SECONDS)
     voters = [names.get(one.peer_url, one.name or one.peer_url) for one in listed if not one.is_learner]
     return sorted(voters or names.values())
 

@@ -1,5 +1,6 @@
 """Cluster status as the members report it: leader, health, lag, connectivity and data size."""
 
+import json
 import socket
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -157,15 +158,27 @@ class ListedMember(NamedTuple):
         return self.is_learner and not self.name
 
 
-def fetch_member_list(client: SyncClient) -> list[ListedMember]:
-    """Return the members as the first voter that answers knows them; none if no voter tells."""
+def fetch_member_list(asked: Sequence[MemberPlace], timeout: float) -> list[ListedMember]:
+    """Return the members as the first of ``asked`` that answers knows them; none if no voter tells."""
     try:
-        members = client.members(serializable=True)
+        members = _members(asked, timeout) if asked else []
     except RaftKvError:
         return []
     return [
         ListedMember(one.get("name", ""), one["peerURLs"][0], bool(one.get("isLearner"))) for one in members
     ]
+
+
+def _members(asked: Sequence[MemberPlace], timeout: float) -> list[dict[str, Any]]:
+    """Return the member list. If authentication is enabled, ask a peer port: a login needs a leader."""
+    client = SyncClient([member.client_url for member in asked], timeout, tls=asked[0].tls)
+    try:
+        return client.members(serializable=True)
+    except Refused as refusal:
+        if str(refusal) != NO_USER:
+            raise
+    peers = SyncClient([member.peer_url for member in asked], timeout, tls=asked[0].peer_tls)
+    return list(json.loads(peers.get_text("/members")))
 
 
 def _status(client: SyncClient) -> dict[str, Any]:

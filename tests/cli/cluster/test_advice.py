@@ -69,6 +69,51 @@ def test_member_that_is_added_but_neither_started_nor_promoted(command):
 
 
 @pytest.mark.e2e
+def test_subcommands_that_advise_a_login_take_one(command):
+    for line in ("user add root:r", "auth enable"):
+        must(command, *line.split())
+    follower = command.json("leader")["followers"][0]
+    for line in (f"leader --transfer {follower}", "snapshot take n1", "remove n3", "add"):
+        assert "authenticate with --user" in command(*line.split()).stderr
+        must(command, *line.split(), "--user", "root", "--password", "r")
+
+
+@pytest.mark.e2e
+@pytest.mark.parametrize(
+    "flags", [[], pytest.param(["--tls"], marks=pytest.mark.extra)], ids=["plain", "tls"]
+)
+def test_forced_member_is_known_to_lead_without_a_login(tmp_path, flags):
+    command = Here(tmp_path)
+    try:
+        must(command, "up", "--ports", ports_text(free_ports(4)), *flags)
+        for line in ("user add root:r", "auth enable"):
+            must(command, *line.split())
+        lose(command, "n2")
+        must(command, "restart", "n1", "--force-new-cluster")
+        must(command, "restart", "n1")
+        assert "no longer a member" in command("doctor").stdout
+    finally:
+        command.end()
+
+
+@pytest.mark.e2e
+def test_up_starts_a_cluster_whose_members_have_changed(command):
+    listed = ports_text(load(command.root).ports)
+    must(command, "remove", "n3")
+    must(command, "down")
+    assert "to use it as it is, leave out -n and --ports" in command("up", "--ports", listed).stderr
+    started = command("up", RAFTKV_PORTS=listed)
+    assert (started.returncode, "RAFTKV_PORTS is ignored" in started.stderr) == (Exit.OK, True)
+    assert must(command, "get", "colour") == "colour\nred\n"
+
+    lose(command, "n1", "n2")
+    started = command("up", RAFTKV_PORTS=listed)
+    assert (started.returncode, "starts empty" in started.stderr) == (Exit.OK, True)
+    assert "there is no key" in command("get", "colour").stderr
+    must(command, "add")
+
+
+@pytest.mark.e2e
 def test_full_store(command):
     command("restart", "n1", "--quota-backend-bytes", "500000")
     assert any("space exceeded" in command("put", "report", "x" * 100_000).stderr for _ in range(20))
