@@ -10,7 +10,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from raftkv.errors import InvalidRequest, TooManyOps
-from raftkv.schema import protobuf
+from raftkv.schema import protobuf, protobuf_steps
 from raftkv.schema.base import ZERO, FieldSpec, Kind, fields_of
 from raftkv.schema.kv import (
     Compare,
@@ -77,18 +77,18 @@ def test_encoding_matches_googles_and_round_trips(message: Any) -> None:
     assert protobuf.decode(type(message), data) == message
 
 
-@given(any_message, st.sampled_from([1, 20, protobuf.PIECE_BYTES]))
+@given(any_message, st.sampled_from([1, 20, protobuf_steps.PIECE_BYTES]))
 def test_encoding_in_pieces_gives_the_same_bytes(message: Any, piece_bytes: int) -> None:
     data = protobuf.encode(message)
     sizes: dict[int, int] = {}
-    with patch.object(protobuf, "PIECE_BYTES", piece_bytes):
+    with patch.object(protobuf_steps, "PIECE_BYTES", piece_bytes):
         assert measured(message, sizes)[1] == len(data)
-        assert b"".join(protobuf.encode_pieces(message, sizes)) == data
+        assert b"".join(protobuf_steps.encode_pieces(message, sizes)) == data
 
 
 def measured(message: Any, sizes: dict[int, int]) -> tuple[int, int]:
     """Return the number of steps that measuring a message takes, and its size."""
-    steps = protobuf.size_in_steps(message, sizes)
+    steps = protobuf_steps.size_in_steps(message, sizes)
     for count in itertools.count(1):
         try:
             next(steps)
@@ -101,8 +101,10 @@ def test_large_message_is_measured_in_steps_and_encoded_lazily() -> None:
     response = RangeResponse(ResponseHeader(revision=3), [KeyValue(b"%d" % i, 1, 2) for i in range(10_001)])
     sizes: dict[int, int] = {}
     assert measured(response, sizes)[0] == 6
-    pieces = protobuf.encode_pieces(response, sizes)
-    assert protobuf.PIECE_BYTES <= len(next(pieces)) < 2 * protobuf.PIECE_BYTES, "each is a frame or two"
+    pieces = protobuf_steps.encode_pieces(response, sizes)
+    assert protobuf_steps.PIECE_BYTES <= len(next(pieces)) < 2 * protobuf_steps.PIECE_BYTES, (
+        "each is a frame or two"
+    )
     assert len(response.kvs) > 8_000
     assert len(list(pieces)) < 10
     assert response.kvs == []
@@ -196,10 +198,10 @@ def test_txn_with_many_small_responses_is_encoded_in_steps_too() -> None:
 
     response = TxnResponse(responses=[ResponseOp(response_txn=inner()) for _ in range(60)])
     expected, sizes = protobuf.encode(response), dict[int, int]()
-    steps = len(list(protobuf.size_in_steps(response, sizes)))
-    pieces = list(protobuf.encode_pieces(response, sizes))
+    steps = len(list(protobuf_steps.size_in_steps(response, sizes)))
+    pieces = list(protobuf_steps.encode_pieces(response, sizes))
     assert b"".join(pieces) == expected
-    assert steps >= 60 * 60 // protobuf.STEP_MESSAGES
+    assert steps >= 60 * 60 // protobuf_steps.STEP_MESSAGES
     assert len(pieces) > 1
 
 
@@ -208,12 +210,12 @@ def test_large_range_in_a_nested_txn_is_encoded_lazily(count, size, min_steps) -
     found = RangeResponse(kvs=[KeyValue(b"k", value=b"v" * size) for _ in range(count)])
     response = TxnResponse(responses=[ResponseOp(response_txn=TxnResponse(responses=[ResponseOp(found)]))])
     expected, sizes = protobuf.encode(response), dict[int, int]()
-    assert len(list(protobuf.size_in_steps(response, sizes))) >= min_steps
-    pieces = protobuf.encode_pieces(response, sizes)
+    assert len(list(protobuf_steps.size_in_steps(response, sizes))) >= min_steps
+    pieces = protobuf_steps.encode_pieces(response, sizes)
     first = next(pieces)
     assert len(found.kvs) > count // 2
     encoded = [first, *pieces]
-    assert b"".join(encoded) == expected and max(map(len, encoded)) < 2 * protobuf.PIECE_BYTES
+    assert b"".join(encoded) == expected and max(map(len, encoded)) < 2 * protobuf_steps.PIECE_BYTES
 
 
 @pytest.mark.parametrize("size", [100, 450, 950])
@@ -222,8 +224,8 @@ def test_short_lists_in_a_txn_do_not_overfill_a_piece(size) -> None:
     response, sizes = TxnResponse(responses=list(map(ResponseOp, ranges))), dict[int, int]()
     expected = protobuf.encode(response)
     measured(response, sizes)
-    pieces = list(protobuf.encode_pieces(response, sizes))
-    assert b"".join(pieces) == expected and max(map(len, pieces)) < 1.25 * protobuf.PIECE_BYTES
+    pieces = list(protobuf_steps.encode_pieces(response, sizes))
+    assert b"".join(pieces) == expected and max(map(len, pieces)) < 1.25 * protobuf_steps.PIECE_BYTES
 
 
 def test_numbers_and_lengths_around_each_power_of_two_match_googles() -> None:
@@ -235,4 +237,4 @@ def test_numbers_and_lengths_around_each_power_of_two_match_googles() -> None:
     expected, sizes = to_google(response).SerializeToString(deterministic=True), dict[int, int]()
     assert protobuf.encode(response) == expected and protobuf.decode(RangeResponse, expected) == response
     assert measured(response, sizes)[1] == encoded_size(response) == len(expected)
-    assert b"".join(protobuf.encode_pieces(response, sizes)) == expected
+    assert b"".join(protobuf_steps.encode_pieces(response, sizes)) == expected

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from itertools import chain
 from typing import Final
 
-from raftkv.schema import protobuf
+from raftkv.schema import protobuf, protobuf_steps
 from raftkv.schema.kv import RangeResponse, TxnResponse
 from raftkv.server.api.call_metrics import Call
 from raftkv.server.api.grpc import replies
@@ -49,11 +49,11 @@ class LongResponses:
             pieces = (message,)
             call.count_response(size)
         else:
-            if type(response) is TxnResponse and len(response.responses) >= protobuf.STEP_MESSAGES:
+            if type(response) is TxnResponse and len(response.responses) >= protobuf_steps.STEP_MESSAGES:
                 await self._scheduler.next()  # so that the first step backs off for small requests too
             sizes: dict[int, int] = {}
-            size = await self._scheduler.run(protobuf.size_in_steps(response, sizes))
-            pieces = protobuf.encode_pieces(response, sizes)
+            size = await self._scheduler.run(protobuf_steps.size_in_steps(response, sizes))
+            pieces = protobuf_steps.encode_pieces(response, sizes)
             call.count_response(size)
         self._held_bytes += held
         try:
