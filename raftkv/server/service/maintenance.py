@@ -92,6 +92,16 @@ _SEMVER = re.compile(rf"{_NUMBER}\.{_NUMBER}(?:\.{_NUMBER}(?:-{_IDENTIFIERS})?(?
 _MAX_INT64 = 2**63 - 1
 
 
+def db_size(machine: Machine) -> int:
+    """Return the store's size in bytes, as the status and the metrics report it."""
+    return EMPTY_BYTES + machine.size_bytes
+
+
+def db_size_in_use(machine: Machine) -> int:
+    """Return the part of ``db_size`` that a defragmentation would leave."""
+    return EMPTY_BYTES + machine.store.size_in_use_bytes + machine.leases.size_bytes
+
+
 class MaintenanceService:
     """The Maintenance service of one member."""
 
@@ -110,13 +120,13 @@ class MaintenanceService:
         response = StatusResponse(
             header=ResponseHeader(revision=store.revision),
             version=ETCD_VERSION,
-            dbSize=EMPTY_BYTES + self._machine.size_bytes,
+            dbSize=db_size(self._machine),
             leader=raft.leader,
             raftIndex=raft.commit_index,
             raftTerm=raft.term,
             raftAppliedIndex=self._node.applied_index,
             errors=[NO_LEADER] if raft.leader == NO_NODE else [],
-            dbSizeInUse=EMPTY_BYTES + store.size_in_use_bytes + self._machine.leases.size_bytes,
+            dbSizeInUse=db_size_in_use(self._machine),
             isLearner=self._node.member_id in raft.configuration.learners,
             storageVersion=STORAGE_VERSION,
             dbSizeQuota=self._node.config.quota_bytes,

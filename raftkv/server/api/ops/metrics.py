@@ -29,7 +29,7 @@ from raftkv.server.api.ops.exposition import (
 from raftkv.server.api.ops.health import HealthEndpoints
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.metrics import LATENCY_BUCKETS_SECONDS, Histogram, Traffic, exponential
-from raftkv.server.service.maintenance import CLUSTER_VERSION, EMPTY_BYTES, ETCD_VERSION
+from raftkv.server.service.maintenance import CLUSTER_VERSION, ETCD_VERSION, db_size, db_size_in_use
 
 EXTENSIVE = "extensive"
 """The value of ``--metrics`` that adds histograms of call durations."""
@@ -141,8 +141,7 @@ def store_metrics(node: Node) -> Iterator[Metric]:
     store, metrics = node.machine.store, node.metrics
     counts = store.counts
     name, debugging = "etcd_mvcc_", "etcd_debugging_mvcc_"
-    size = EMPTY_BYTES + node.machine.size_bytes
-    in_use = EMPTY_BYTES + store.size_in_use_bytes + node.machine.leases.size_bytes
+    size, in_use = db_size(node.machine), db_size_in_use(node.machine)
     yield gauge(f"{name}db_total_size_in_bytes", "Size of the store in bytes.", size)
     yield gauge(f"{name}db_total_size_in_use_in_bytes", "Bytes of the store that are in use.", in_use)
     yield gauge(f"{name}db_open_read_transactions", "Reads in progress.", store.readers)
