@@ -177,6 +177,8 @@ def _failures() -> dict[str, Schema]:
 
 def _get_operation(path: str, endpoint: GetEndpoint) -> Schema:
     schema = {"type": "object"} if endpoint.media == JSON else {"type": "string"}
+    if endpoint.media == BYTES:
+        schema["format"] = "binary"  # or a generated client would decode the file as text
     statuses = sorted({*endpoint.statuses, *(AUTH_STATUSES if path.startswith(PREFIX) else ())})
     named = [{"name": name, "in": "query", "schema": {"type": "string"}} for name in endpoint.parameters]
     if "{check}" in path:

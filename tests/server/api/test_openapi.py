@@ -38,6 +38,11 @@ async def test_the_document_is_served_and_has_every_call(routes: Routes, port: i
     assert calls == routes.by_path.keys()
 
 
+async def test_the_snapshot_file_is_declared_as_binary(routes: Routes) -> None:
+    content = document(routes.by_path)["paths"]["/raftkv/v1/snapshot"]["get"]["responses"]["200"]["content"]
+    assert content == {"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}}
+
+
 async def test_every_endpoint_is_in_the_document(node: FakeNode) -> None:
     router = api.Router(node, lambda: 1e9, EventBus(print, lambda: 0.0), live=object())  # type: ignore[arg-type]
     there = {*router._endpoints, *router._more}
