@@ -11,7 +11,7 @@ from raftkv.classroom.grading.matching import By, RosterIndex
 from raftkv.classroom.grading.roster_file import Row, read_roster
 from raftkv.classroom.grading.spreadsheet import write_csv
 from raftkv.classroom.grading.submissions import (
-    WORK,
+    ARCHIVES,
     Choice,
     Handed,
     Owner,
@@ -23,6 +23,9 @@ from raftkv.classroom.grading.submissions import (
 )
 from raftkv.classroom.grading.uploads import Upload, list_uploads
 from raftkv.errors import ConfigError
+
+WORK = (".py", ".ipynb", *ARCHIVES)
+"""A file with such an ending is reported if it belongs to no student."""
 
 
 class Student(NamedTuple):

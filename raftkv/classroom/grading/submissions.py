@@ -27,8 +27,8 @@ OWN_FILES = re.compile(
 )
 """Files that ``raftkv learn`` and file managers leave behind."""
 
-WORK = (".py", ".ipynb", ".rar", ".7z", ".tar", ".gz", ".tgz")
-"""A file with such an ending may be an answer, or hold one, although it is not named after an exercise."""
+ARCHIVES = (".rar", ".7z", ".tar", ".gz", ".tgz")
+"""Endings of archives that are not read, but may hold answers."""
 
 MAX_LISTED = 5
 """Names in one message; the others are counted."""
@@ -173,10 +173,11 @@ def _is_stub(source: str, lesson: Lesson) -> bool:
 
 
 def _choose_stub(stub: Upload, files: Sequence[Handed]) -> Choice:
-    """Take an untouched stub, with a note if another of the student's files may hold the real answer."""
-    unread = list(other_files(one for one in files if one.upload.problem or one.name.lower().endswith(WORK)))
-    note = f"{stub.path} is the untouched stub; not named after an exercise: {listed(unread)}"
-    return Choice(stub.source, note=note if unread else "", is_stub=True)
+    """Take an untouched stub, with a note if a file that was not read may hold the real answer."""
+    unread = [one for one in files if one.upload.problem or one.name.lower().endswith(ARCHIVES)]
+    paths = list(other_files(unread))
+    note = f"{stub.path} is the untouched stub; the answer may be in what was not read: {listed(paths)}"
+    return Choice(stub.source, note=note if paths else "", is_stub=True)
 
 
 def _choose(expected: str, files: Sequence[Handed]) -> Choice:

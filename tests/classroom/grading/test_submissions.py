@@ -186,11 +186,12 @@ def test_a_changed_stub_is_an_answer(tmp_path):
     assert answers == {"anna": begun} and "different and not graded: anna/old.zip" in warnings
 
 
-@pytest.mark.parametrize("other", ["README.md", "work.tar.gz", "damaged.zip", "mine.py"])
-def test_a_stub_is_reported_beside_a_file_that_may_hold_the_answer(other, tmp_path):
-    answers, warnings = matched(tmp_path, {f"anna/{VOTE}": STUB, f"anna/{other}": "?"})
-    assert answers == {"anna": STUB}
-    assert not warnings if other == "README.md" else "untouched stub" in warnings and other in warnings
+@pytest.mark.parametrize("archive", ["work.tar.gz", "damaged.zip"])
+def test_a_stub_is_reported_only_beside_an_archive_that_was_not_read(archive, tmp_path):
+    files = {f"anna/{VOTE}": STUB, "anna/README.md": "", "anna/scratch.py": ""}
+    assert matched(tmp_path, files) == ({"anna": STUB}, "")
+    answers, warnings = matched(tmp_path, files | {f"anna/{archive}": "?"})
+    assert answers == {"anna": STUB} and "untouched stub" in warnings and archive in warnings
 
 
 @pytest.mark.parametrize("kind", ["moodle", "moodle 3", "moodle flat"])
