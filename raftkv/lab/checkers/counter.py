@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from raftkv.lab.checkers.failed_operations import name_failed
+from raftkv.lab.checkers.failed_operations import mention_failed
 from raftkv.lab.checkers.history import NEVER, Operation, Outcome, returned
 from raftkv.lab.checkers.values import show
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict, one_of_each
@@ -69,12 +69,12 @@ def check_counter(history: Sequence[Operation], *, initial: int = 0) -> Verdict:
     failed = [one for one in history if one.outcome is Outcome.FAIL and one.name == "add"]
 
     def with_failed(anomaly: Anomaly) -> Anomaly:
-        """Add to an anomaly's text the failed additions that would explain it."""
+        """Add to an anomaly's text that failed additions would explain it, if they would."""
         if anomaly.name != "out-of-bounds":
             return anomaly
         [read] = anomaly.operations
         adds = [one for one in history if one.name == "add" and one.call <= returned(read)]
-        clause = name_failed([*adds, read], failed, lambda changed: not _decide(changed, initial).anomalies)
+        clause = mention_failed([*adds, read], failed, lambda other: not _decide(other, initial).anomalies)
         return anomaly._replace(text=anomaly.text + clause)
 
     return verdict._replace(anomalies=tuple(map(with_failed, verdict.anomalies)))

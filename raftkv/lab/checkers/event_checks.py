@@ -31,7 +31,7 @@ from raftkv.lab.checkers.formats.records import (
     TRANSACTIONAL,
     Records,
 )
-from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
+from raftkv.lab.checkers.history import HistoryError, Operation, Outcome, returned
 from raftkv.lab.checkers.initial_values import likely_initial
 from raftkv.lab.checkers.linearizability.check import MAX_STEPS, check
 from raftkv.lab.checkers.linearizability.custom import CUSTOM
@@ -132,7 +132,7 @@ def _with_options(records: Records, given: CheckOptions) -> Records:
 
 def _examine(records: Records, model: str, given: CheckOptions, name: str) -> CheckResult:
     """Check a history. One that is valid only because it has no result to contradict counts as unknown."""
-    verdict, facts = _check(_with_options(records, given), model, given, place=f"{name}:1")
+    verdict, facts = check_records(_with_options(records, given), model, given, place=f"{name}:1")
     succeeded = [one for one in records.operations if one.outcome is Outcome.OK]
     # Jepsen calls a counter workload that only adds valid, and so does ``check_counter``.
     only_adds = model == COUNTER and all(one.name == "add" for one in records.operations)
@@ -145,7 +145,7 @@ def _examine(records: Records, model: str, given: CheckOptions, name: str) -> Ch
     return CheckResult(verdict, len(records.operations), facts)
 
 
-def _check(
+def check_records(
     records: Records, model: str, given: CheckOptions, place: str
 ) -> tuple[Verdict, Mapping[str, Any]]:
     """Return the verdict and the model's own facts. ``place`` is that of the header."""
@@ -220,7 +220,7 @@ def _accounts(header: Mapping[str, Any], place: str) -> list[str] | None:
 
 
 def _check_each(records: Records, check_one: Callable[[list[Operation]], Verdict]) -> Verdict:
-    """Check the history of each key, and return what holds for all of them."""
+    """Check the history of each key, and return what holds for all, with the earliest of each anomaly."""
     verdicts = {key: check_one(operations) for key, operations in records.by_key().items()}
     if len(verdicts) == 1:
         return next(iter(verdicts.values()))
@@ -233,7 +233,8 @@ def _check_each(records: Records, check_one: Callable[[list[Operation]], Verdict
     for key, verdict in verdicts.items():
         if verdict.validity is Validity.UNKNOWN and not anomalies:
             return verdict._replace(steps=steps, reason=f"key {show_name(key)}: {verdict.reason}")
-    return one_of_each(anomalies, steps)
+    # The first operation of each of these anomalies is the one that is contradicted, mostly a read.
+    return one_of_each(sorted(anomalies, key=lambda one: returned(one.operations[0])), steps)
 
 
 def _lenient_flags(readings: list[Records], model: str, given: CheckOptions, name: str) -> Iterator[str]:

@@ -50,6 +50,15 @@ def name_failed(
     return f", {UNLESS_FAILED} ({'; '.join(names)})"
 
 
+def mention_failed(
+    history: Sequence[Operation],
+    suspects: Sequence[Operation],
+    is_explained: Callable[[list[Operation]], bool],
+) -> str:
+    """Like ``name_failed``, but name none: in a counter or a lock, almost any failure would do."""
+    return f", {UNLESS_FAILED}" if suspects and is_explained(_indeterminate(history, set(suspects))) else ""
+
+
 def _describe(operation: Operation) -> str:
     request = " ".join(show_name(word) for word in operation.input if word is not None)
     return f"process {operation.process}: {request}, called at {operation.call}"

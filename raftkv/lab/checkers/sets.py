@@ -1,5 +1,6 @@
 """Set checker: a grow-only set must keep every element. Each is added once, and a read returns them all."""
 
+from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Hashable, Iterator, Sequence
 from itertools import pairwise
@@ -129,20 +130,34 @@ def _unexpected(found: _Set) -> Iterator[Anomaly]:
 
 
 def _missed(found: _Set) -> Iterator[Anomaly]:
-    """Yield elements that a read missed although an earlier completed operation had added or seen them."""
+    """Yield elements that a read missed although an earlier completed operation had added or seen them.
+
+    A stale element is cited with its first miss, and a lost one with the first since a read last saw it. The
+    earliest of these misses comes first.
+    """
     known = _first_witnesses(found)
     missed = _last_misses(found, known)
-    last_seen = {element: read for read in found.reads for element in read.elements if element in missed}
-    for element in found.adds:
-        if element not in missed:
-            continue
-        read, witness, later = missed[element], known[element], last_seen.get(element)
-        text = f"{_describe(read.operation)} missed {show(element)}, known since {_describe(witness)}"
-        if later is not None and later.operation.call > read.operation.call:
-            text += f"; {_describe(later.operation)} saw it"
-            yield Anomaly("stale", text, (read.operation, witness, later.operation))
+    if not missed:
+        return
+    last_seen = {one: read.operation for read in found.reads for one in read.elements if one in missed}
+    first_missed = _first_misses(found, known)
+    calls = [read.operation.call for read in found.reads]
+    anomalies = []
+    for element in filter(missed.__contains__, found.adds):
+        witness, later = known[element], last_seen.get(element)
+        if later is not None and later.call > missed[element].operation.call:
+            name, read = "stale", first_missed[element]
+            ending, others = f"{_describe(later)} saw it", [witness, later]
         else:
-            yield Anomaly("lost", f"{text}; no later read saw it", (read.operation, witness))
+            start = max(
+                bisect_right(calls, returned(witness)), bisect_left(calls, later.call) if later else 0
+            )
+            since = (found.reads[number] for number in range(start, len(calls)))
+            name, read = "lost", next(one for one in since if element not in one.elements)
+            ending, others = "no later read saw it", [witness]
+        text = f"{_describe(read.operation)} missed {show(element)}, known since {_describe(witness)}"
+        anomalies.append(Anomaly(name, f"{text}; {ending}", (read.operation, *others)))
+    yield from sorted(anomalies, key=lambda anomaly: returned(anomaly.operations[0]))
 
 
 def _first_witnesses(found: _Set) -> dict[Hashable, Operation]:
@@ -156,6 +171,19 @@ def _first_witnesses(found: _Set) -> dict[Hashable, Operation]:
         for element in elements:
             known.setdefault(element, operation)
     return known
+
+
+def _first_misses(found: _Set, known: dict[Hashable, Operation]) -> dict[Hashable, _Read]:
+    """Map each element to the first read that lacks it: ``_last_misses`` in the other direction."""
+    waiting = list(reversed(known))
+    required: set[Hashable] = set()  # known before the current read began, and in all reads since
+    missed: dict[Hashable, _Read] = {}
+    for read in found.reads:
+        while waiting and returned(known[waiting[-1]]) < read.operation.call:
+            required.add(waiting.pop())
+        missed.update(dict.fromkeys(required - read.elements, read))
+        required &= read.elements
+    return missed
 
 
 def _last_misses(found: _Set, known: dict[Hashable, Operation]) -> dict[Hashable, _Read]:

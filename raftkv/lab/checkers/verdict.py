@@ -53,6 +53,11 @@ def one_of_each(anomalies: Iterable[Anomaly], steps: int) -> Verdict:
     return Verdict(Validity.INVALID, steps, ", ".join(names), anomalies=tuple(kept[name] for name in names))
 
 
+def smallest_first(anomalies: Iterable[Anomaly]) -> list[Anomaly]:
+    """Return anomalies in the order for a reader: the one with the fewest operations first."""
+    return sorted(anomalies, key=lambda one: (len(one.operations), one.text.count("\n")))
+
+
 class Findings:
     """The first anomaly of each name, and the number of occurrences."""
 

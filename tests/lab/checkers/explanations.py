@@ -227,7 +227,7 @@ class Explained:
         else:
             links = "( and had returned before|, and then on the same process|, and)"
             one, did, first, link, other, does, second, read_from = self._match(
-                rf": {USE}{links} {USE}(?: after observing a write of {T})?", ground
+                rf": {USE}{links} {USE}(?: and also observed a write of {T})?", ground
             )
             assert (int(first), int(second)) == (before, after), ground
             for who, verb, value in ((one, did, before), (other, does, after)):

@@ -57,11 +57,6 @@ NAMED = {
         [*(("append", "k", one, FAILED) for one in "abc"), ("get", "k", "ac")],
         "process 0: append k a, called at 0; process 2: append k c, called at 4",
     ),
-    "release": (
-        Mutex(),
-        [("acquire", "k", None), ("release", "k", FAILED), ("acquire", "k", None)],
-        "process 1: release k, called at 2",
-    ),
     "put": (
         MvccKv(),
         [("put", "k", "v", FAILED), ("get", "k", (2, ("v", 2, 2, 1)))],
@@ -92,11 +87,26 @@ def test_a_failed_operation_that_explains_nothing_is_not_named(lines):
     assert verdict.validity is Validity.INVALID and UNLESS_FAILED not in verdict.reason
 
 
-def test_a_counter_names_the_failed_addition():
-    [found] = check_counter(
-        in_turn(("add", 1, None), ("add", 5, FAILED), ("add", 1, FAILED), ("read", 6))
-    ).anomalies
-    assert found.text.endswith("(process 1: add 5, called at 2)")
+def test_a_counter_and_a_lock_name_no_failure_because_any_would_do():
+    [found] = check_counter(in_turn(("add", 2, FAILED), ("add", 4, FAILED), ("read", 2))).anomalies
+    assert found.text.endswith(f"between 0 and 0, {UNLESS_FAILED}")
+    [found] = check_counter(in_turn(("add", 1, FAILED), ("read", 2))).anomalies
+    assert found.text.endswith("between 0 and 0")
+    lock = in_turn(("acquire", "k", None), ("release", "k", FAILED), ("acquire", "k", None))
+    assert check(lock, Mutex()).reason.endswith(UNLESS_FAILED)
+
+
+@pytest.mark.parametrize(
+    ("model", "lines"),
+    [
+        (Mutex(), [("acquire", "k", UNKNOWN), ("acquire", "k", None), ("acquire", "k", None)]),
+        (CasRegister(), [write(1), write(2, UNKNOWN), ("read", "k", 1), write(3), ("read", "k", 1)]),
+        (CasRegister(), [write(0), write(1, UNKNOWN), ("read", "k", 1), ("read", "k", 0)]),
+    ],
+)
+def test_an_indeterminate_operation_puts_no_blame_on_a_right_answer(model, lines):
+    history = in_turn(*lines)
+    assert check(history, model).refused == (history[-1],)
 
 
 WRITE_AND_READ = {
@@ -120,4 +130,5 @@ def test_the_report_says_how_to_record_a_timeout(tmp_path, capsys, model):
     file.write_text("".join("{{:process {}, :type :{}, :f :{}, :value {}}}\n".format(*one) for one in events))
     assert main(["history", "check", "--model", model, str(file)]) == 1
     printed = capsys.readouterr().out
-    assert "process 7" in printed and 'record a timeout as "info"' in printed
+    assert ("process 7" in printed) == (model != "counter")
+    assert 'record a timeout as "info"' in printed

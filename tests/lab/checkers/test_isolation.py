@@ -477,7 +477,7 @@ def test_a_lost_append_names_the_read_that_lacks_it():
         (
             ["0 0-9 x+1 y+1", "1 0-9 x+2 y+2", "2 0-9 x=1 y=2"],
             "cyclic-versions",
-            "T3 read 1 after observing a write of",
+            "T3 read 1 and also observed a write of",
         ),
         (["0 0-9 x+1 x+2", "1 0-9 x=1"], "G1b", "but not its write of 2"),
         (["0 0-9 x=7"], "garbage-read", "which no transaction wrote"),

@@ -1,13 +1,13 @@
 """Explanations of cycles that a reader can verify: a reason for each edge, and every transaction it needs."""
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 
 from raftkv.lab.checkers.elle.cycles import Cycle, without_helpers
 from raftkv.lab.checkers.elle.dependencies import PROCESS, RW, WR, WW, Edge
 from raftkv.lab.checkers.elle.levels import NO_SNAPSHOT_ORDER
 from raftkv.lab.checkers.elle.lists import ListOrder
 from raftkv.lab.checkers.elle.registers import RegisterOrder
-from raftkv.lab.checkers.elle.transactions import Labels, Transactions, anomaly
+from raftkv.lab.checkers.elle.transactions import Labels, TransactionAnomaly, Transactions, anomaly
 from raftkv.lab.checkers.elle.write_orders import Choice, Conflict, WriteOrderSearch
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.values import show, show_name
@@ -20,7 +20,7 @@ _ASSUMED = -1
 """The ``order`` of an edge that follows from the assumption of a case."""
 
 
-class CycleAnomaly(Anomaly):
+class CycleAnomaly(TransactionAnomaly):
     """A cycle of transactions. ``reasons[i]`` says why ``operations[i]`` must precede the next one.
 
     ``evidence`` are the further transactions that the reasons name, in the order of their labels.
@@ -37,6 +37,7 @@ class Explanation:
         self._transactions, self._order = transactions, order
         self._labels = Labels()
         self._sentences: dict[tuple[int, Edge], str] = {}
+        self._cited: dict[Hashable, list[Hashable]] = {}
 
     def of_cycle(self, cycle: Cycle) -> Anomaly:
         """Return a cycle as an anomaly with a sentence for each of its edges."""
@@ -49,7 +50,7 @@ class Explanation:
         plain = self._anomaly(cycle.name, [*reasons, conclusion])
         in_cycle = tuple(self._transactions.operations[number] for number in cycle.numbers)
         explained = CycleAnomaly(cycle.name, plain.text, in_cycle)
-        explained.reasons = reasons
+        explained.reasons, explained.cited = reasons, self._cited
         explained.evidence = plain.operations[labels_in_cycle:]  # named only by the reasons
         return explained
 
@@ -115,6 +116,8 @@ class Explanation:
         """Say why a transaction precedes the target of one of its edges."""
         if (number, edge) not in self._sentences:
             self._sentences[number, edge] = self._claim(number, edge) + self._ground(edge)
+            if edge.kind in (WW, WR, RW):
+                self._cited.setdefault(edge.key, []).extend(one for one in edge.elements if one is not None)
         return self._sentences[number, edge]
 
     def _claim(self, number: int, edge: Edge) -> str:
@@ -163,6 +166,7 @@ class Explanation:
             # If no listed transaction saw one of its writes, name the first that did. Labelling lists it.
             if not any(reader in labels for reader, _key, _element in sightings):
                 reader, key, element = sightings[0]
+                self._cited.setdefault(key, []).append(element)
                 seen = f"{labels[number]}'s {transactions.verb} of {show(element)} to {show_name(key)}"
                 lines = [f"{self._labels.label(reader)} observed {seen}, so it took effect", *lines]
-        return anomaly(name, lines, [transactions.operations[number] for number in labels])
+        return anomaly(name, lines, [transactions.operations[number] for number in labels], self._cited)

@@ -9,7 +9,7 @@ from collections.abc import Hashable, Sequence
 from itertools import pairwise
 
 from raftkv.lab.checkers.elle.dependencies import RW, WR, WW, Edge, Graph, Targets
-from raftkv.lab.checkers.elle.transactions import Labels, Read, Transactions, format_list
+from raftkv.lab.checkers.elle.transactions import Labels, Read, Transactions, first_difference, format_list
 from raftkv.lab.checkers.elle.write_orders import Versions
 from raftkv.lab.checkers.values import show, show_name
 
@@ -35,9 +35,11 @@ class ListOrder:
                     strays.append(read)
             if strays:
                 stray = strays[0]
-                text = f"T1 read {show_name(key)} as {format_list(stray.elements)}, "
-                text += f"T2 as {format_list(longest.elements)}: neither is a prefix of the other"
-                self._transactions.report("incompatible-order", text, stray.reader, longest.reader)
+                cited = first_difference(stray.elements, longest.elements)
+                text = f"T1 read {show_name(key)} as {format_list(stray.elements, cited)}, "
+                text += f"T2 as {format_list(longest.elements, cited)}: neither is a prefix of the other"
+                readers = stray.reader, longest.reader
+                self._transactions.report("incompatible-order", text, *readers, cited={key: cited})
             if self._check_unique(key, longest):
                 self._check_own_order(key, longest)
                 self._add_key(graph, key, prefixes, strays)
@@ -64,8 +66,8 @@ class ListOrder:
         if len(set(read.elements)) == len(read.elements):
             return True
         [(twice, _)] = Counter(read.elements).most_common(1)
-        text = f"T1 read {show(twice)} twice in {show_name(key)}: {format_list(read.elements)}"
-        self._transactions.report("duplicate-elements", text, read.reader)
+        text = f"T1 read {show(twice)} twice in {show_name(key)}: {format_list(read.elements, [twice])}"
+        self._transactions.report("duplicate-elements", text, read.reader, cited={key: [twice]})
         return False
 
     def _check_own_order(self, key: Hashable, longest: Read) -> None:
@@ -81,8 +83,9 @@ class ListOrder:
             appends_seen[writer] += 1
             if wanted != element:
                 text = f"T1 appended {show(wanted)} to {show_name(key)} before {show(element)}"
-                text += f", but T2 read {format_list(longest.elements)}"
-                self._transactions.report("incompatible-order", text, writer, longest.reader)
+                cited = {key: [wanted, element]}
+                text += f", but T2 read {format_list(longest.elements, cited[key])}"
+                self._transactions.report("incompatible-order", text, writer, longest.reader, cited=cited)
                 return
 
     def _add_key(self, graph: Graph, key: Hashable, prefixes: list[Read], strays: list[Read]) -> None:
@@ -131,11 +134,12 @@ class ListOrder:
         longest = self._longest[edge.key]
         _earlier, later = edge.elements
         if later not in longest.elements:
-            return f", or was lost: {labels.label(longest.reader)} read {format_list(longest.elements)}"
+            shown = format_list(longest.elements, edge.elements)
+            return f", or was lost: {labels.label(longest.reader)} read {shown}"
         up_to_later = longest.elements[: longest.elements.index(later) + 1]
         reads = sorted(self._transactions.reads[edge.key], key=lambda read: len(read.elements))
         shortest = next(read for read in reads if read.elements[: len(up_to_later)] == up_to_later)
-        return f": {labels.label(shortest.reader)} read {format_list(shortest.elements)}"
+        return f": {labels.label(shortest.reader)} read {format_list(shortest.elements, edge.elements)}"
 
 
 def _add_wr_edges(graph: Graph, key: Hashable, reads: list[Read], writers: dict[Hashable, int]) -> None:

@@ -215,7 +215,7 @@ class RegisterOrder:
             return f"{start}{earlier} and had returned before {later}"
         if edge.order == PROCESS:
             return f"{start}{earlier}, and then on the same process {later}"
-        return f"{start}{earlier}, and {later} after observing a write of {labels.label(first)}"
+        return f"{start}{earlier}, and {later} and also observed a write of {labels.label(first)}"
 
     def _users(self, key: Hashable, version: int) -> list[int]:
         return [version, *self._readers[key].get(version, ())]

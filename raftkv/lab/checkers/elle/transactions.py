@@ -7,7 +7,8 @@ successful one repeats the steps, with the result in each read: a tuple of eleme
 The index treats a register as a list that keeps only its last element.
 """
 
-from collections.abc import Hashable, Iterable, Iterator, Sequence
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
+from itertools import groupby
 from typing import Any, NamedTuple
 
 from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
@@ -18,6 +19,15 @@ APPEND, WRITE = "append", "write"
 
 Elements = tuple[Hashable, ...]
 Step = tuple[str, Hashable, Any]
+
+Cited = Mapping[Hashable, Collection[Hashable]]
+"""The keys that a text speaks of, each with the elements that it speaks of."""
+
+
+class TransactionAnomaly(Anomaly):
+    """An anomaly of transactions, with the keys and elements that its text has ``cited``."""
+
+    cited: Cited = {}
 
 
 class Read(NamedTuple):
@@ -42,15 +52,15 @@ class Transactions(NamedTuple):
     anomalies: dict[str, Anomaly]
     """The first anomaly of each name."""
 
-    def report(self, name: str, text: str, *numbers: int) -> None:
+    def report(self, name: str, text: str, *numbers: int, cited: Cited) -> None:
         """Record an anomaly of these transactions, which the text calls T1, T2 and so on."""
         if name not in self.anomalies:
-            self.anomalies[name] = anomaly(name, [text], [self.operations[one] for one in numbers])
+            self.anomalies[name] = anomaly(name, [text], [self.operations[one] for one in numbers], cited)
 
-    def format(self, elements: Elements) -> str:
+    def format(self, elements: Elements, cited: Collection[Hashable] = ()) -> str:
         """Format the result of a read."""
         if self.verb == APPEND:
-            return format_list(elements)
+            return format_list(elements, cited)
         return show(elements[0]) if elements else "unwritten"
 
 
@@ -82,7 +92,7 @@ def collect(history: Iterable[Operation], verb: str, initial: Hashable = None) -
             if other != number:
                 shown = transactions.format(value)
                 text = f"T1 and T2 both read {show_name(key)} as {shown}, and both changed it"
-                transactions.report("lost-update", text, other, number)
+                transactions.report("lost-update", text, other, number, cited={key: ()})
     for key in transactions.reads:
         _check_writers(transactions, key)
     return transactions
@@ -156,21 +166,31 @@ def _collect_reads(
                 transactions.reads[key].append(read)
             continue
         if key in expected:
-            _report_internal(transactions, key, read, transactions.format(expected[key]))
+            _report_internal(transactions, key, read, expected[key])
         elif not ends_with_own:
-            ending = "a list that ends in " if transactions.verb == APPEND else ""
-            _report_internal(transactions, key, read, ending + transactions.format(written))
+            _report_internal(transactions, key, read, written, is_ending=transactions.verb == APPEND)
         if to_be_written.get(key) and not to_be_written[key].isdisjoint(value):
-            early = show(next(element for element in value if element in to_be_written[key]))
-            text = f"T1 read its own {transactions.verb} of {early} to {show_name(key)} before making it"
-            transactions.report("future-read", text, number)
+            early = next(element for element in value if element in to_be_written[key])
+            text = f"T1 read its own {transactions.verb} of {show(early)} to {show_name(key)}"
+            transactions.report("future-read", f"{text} before making it", number, cited={key: [early]})
         transactions.reads.setdefault(key, []).append(read)
         expected[key] = value
 
 
-def _report_internal(transactions: Transactions, key: Hashable, read: Read, expected: str) -> None:
-    text = f"T1 read {show_name(key)} as {transactions.format(read.elements)}"
-    transactions.report("internal", f"{text}, but by its own steps it had to be {expected}", read.reader)
+def _report_internal(
+    transactions: Transactions, key: Hashable, read: Read, expected: Elements, *, is_ending: bool = False
+) -> None:
+    """Report a read that is not ``expected``, or with ``is_ending``, that does not end in it."""
+    cited = expected if is_ending else first_difference(read.elements, expected)
+    wanted = ("a list that ends in " if is_ending else "") + transactions.format(expected, cited)
+    text = f"T1 read {show_name(key)} as {transactions.format(read.elements, cited)}"
+    text += f", but by its own steps it had to be {wanted}"
+    transactions.report("internal", text, read.reader, cited={key: cited})
+
+
+def first_difference(first: Elements, second: Elements) -> Elements:
+    """Return the two elements at which two lists first differ, or () if one is a prefix of the other."""
+    return next(((one, other) for one, other in zip(first, second, strict=False) if one != other), ())
 
 
 def _check_writers(transactions: Transactions, key: Hashable) -> None:
@@ -190,10 +210,10 @@ def _check_writers(transactions: Transactions, key: Hashable) -> None:
             if element not in writers:
                 done = "appended" if transactions.verb == APPEND else "wrote"
                 text = f"T1 observed {show(element)} in {name}, which no transaction {done}"
-                transactions.report("garbage-read", text, reader)
+                transactions.report("garbage-read", text, reader, cited={key: [element]})
             elif transactions.operations[writers[element]].outcome is Outcome.FAIL:
                 text = f"T2 observed T1's {transactions.verb} of {show(element)} to {name}, but T1 failed"
-                transactions.report("G1a", text, writers[element], reader)
+                transactions.report("G1a", text, writers[element], reader, cited={key: [element]})
         # G1b. The last ``own`` elements of a read are the reader's own writes, and do not count.
         if len(elements) <= own:
             continue
@@ -203,9 +223,8 @@ def _check_writers(transactions: Transactions, key: Hashable) -> None:
             final = transactions.writes[writer][key][-1]
             if last != final and final not in elements:  # else they are out of order, or duplicated
                 text = f"T2 observed T1's {transactions.verb} of {show(last)} to {name}"
-                transactions.report(
-                    "G1b", f"{text}, but not its {transactions.verb} of {show(final)}", writer, reader
-                )
+                text += f", but not its {transactions.verb} of {show(final)}"
+                transactions.report("G1b", text, writer, reader, cited={key: [last, final]})
 
 
 def participants(transactions: Transactions) -> list[bool]:
@@ -219,10 +238,12 @@ def participants(transactions: Transactions) -> list[bool]:
     return took_part
 
 
-def anomaly(name: str, sentences: Sequence[str], operations: Sequence[Operation]) -> Anomaly:
+def anomaly(name: str, sentences: Sequence[str], operations: Sequence[Operation], cited: Cited) -> Anomaly:
     """Return an anomaly whose text first lists its transactions as T1, T2 and so on, then the sentences."""
-    lines = [f"T{number} is {describe_transaction(one)}" for number, one in enumerate(operations, 1)]
-    return Anomaly(name, "\n".join([*lines, *sentences]), tuple(operations))
+    lines = [f"T{number} is {describe_transaction(one, cited)}" for number, one in enumerate(operations, 1)]
+    found = TransactionAnomaly(name, "\n".join([*lines, *sentences]), tuple(operations))
+    found.cited = cited
+    return found
 
 
 class Labels:
@@ -236,33 +257,44 @@ class Labels:
         return self.by_number.setdefault(number, f"T{len(self.by_number) + 1}")
 
 
-def describe_transaction(operation: Operation) -> str:
+def describe_transaction(operation: Operation, cited: Cited) -> str:
     """Format a transaction for a report."""
     answered = operation.outcome is Outcome.OK
-    steps: Any = operation.output if answered else requested_steps(operation)
-    words = ", ".join(_describe_step(step, answered=answered) for step in steps)
+    words = describe_steps(operation, cited, answered=answered)
     end = f"answered at {operation.returned}" if answered else "never answered"
     if operation.outcome is Outcome.FAIL:
         end = "failed"
     return f"process {operation.process}: {words}; called at {operation.call}, {end}"
 
 
-def _describe_step(step: Step, *, answered: bool) -> str:
+def describe_steps(operation: Operation, cited: Cited, *, answered: bool) -> str:
+    """Format a transaction's steps: as they were requested, or ``answered``, with what the reads returned."""
+    steps: Any = operation.output if answered else requested_steps(operation)
+    return ", ".join(_describe_step(step, cited, answered=answered) for step in steps)
+
+
+def _describe_step(step: Step, cited: Cited, *, answered: bool) -> str:
     name, key, value = step
     if name != "r":
         verb = APPEND if name == APPEND else WRITE
         return f"{verb} {show(value)} to {show_name(key)}"
-    return f"read {show_name(key)} {_format_result(value)}" if answered else f"read {show_name(key)}"
+    if not answered:
+        return f"read {show_name(key)}"
+    result = format_list(value, cited.get(key, ())) if isinstance(value, tuple) else show(value)
+    return f"read {show_name(key)} {result}"
 
 
-def _format_result(value: Any) -> str:
-    return format_list(value) if isinstance(value, tuple) else show(value)
+_LAST_ELEMENTS = 8
 
 
-_MAX_SHOWN_ELEMENTS = 8
-
-
-def format_list(elements: Elements) -> str:
-    """Format a list, showing only the end of a long one."""
-    dots = ["..."] if len(elements) > _MAX_SHOWN_ELEMENTS else []
-    return f"[{' '.join([*dots, *map(show, elements[-_MAX_SHOWN_ELEMENTS:])])}]"
+def format_list(elements: Elements, cited: Collection[Hashable] = ()) -> str:
+    """Format a list. Of a long one, show the end, and the ``cited`` elements with their neighbours."""
+    places = range(len(elements))
+    shown = set(places[-_LAST_ELEMENTS:])
+    for element in cited:
+        for place in [place for place in places if elements[place] == element][:2]:  # two show a duplicate
+            shown.update((place - 1, place, place + 1))
+    words: list[str] = []
+    for is_shown, stretch in groupby(places, key=shown.__contains__):
+        words += [show(elements[place]) for place in stretch] if is_shown else ["..."]
+    return f"[{' '.join(words)}]"

@@ -9,11 +9,11 @@ same verdict in the same number of steps on every machine.
 from collections.abc import Callable, Hashable, Sequence
 
 from raftkv.errors import RaftKvError
-from raftkv.lab.checkers.failed_operations import name_failed
+from raftkv.lab.checkers.failed_operations import mention_failed, name_failed
 from raftkv.lab.checkers.history import Operation, Outcome, returned
 from raftkv.lab.checkers.linearizability.analysis import Analysis, Refutation
 from raftkv.lab.checkers.linearizability.append_analysis import AppendAnalysis
-from raftkv.lab.checkers.linearizability.models import CasRegister, KvAppend, Model
+from raftkv.lab.checkers.linearizability.models import CasRegister, KvAppend, Model, Mutex
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv, possible_requests, puts_in
 from raftkv.lab.checkers.linearizability.register_analysis import RegisterAnalysis
 from raftkv.lab.checkers.linearizability.revisions import check_by_revision
@@ -50,7 +50,7 @@ def check(
     portions of the search, returns true. ``by_revision=False`` uses only the search, which reaches the same
     verdict more slowly. Operations need not be sorted. A read of a value that no operation could have written
     is found before the search, and takes no steps. If only an operation that is recorded as failed can
-    explain a violation, the reason names it.
+    explain a violation, the reason says so, and names it unless the model is a lock.
     """
     verdict = _decide(history, model, max_steps, deadline, by_revision=by_revision)
     if verdict.validity is not Validity.INVALID or not verdict.refused:
@@ -96,7 +96,8 @@ def _failed_operations_clause(
     if not suspects:
         return ""
     others = [one for one in relevant(history, model) if model.part(one) == part]
-    return name_failed([*others, *suspects], suspects, is_explained)
+    clause = mention_failed if isinstance(model, Mutex) else name_failed
+    return clause([*others, *suspects], suspects, is_explained)
 
 
 def _decide(

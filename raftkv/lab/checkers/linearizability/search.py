@@ -37,6 +37,12 @@ _REFUSED = -1
 _HASH_BITS = 128
 _CALL, _END = 0, 1
 """The two entries of an operation, in their order at equal times. An end is a return or an expiry."""
+_ANSWERED_LENGTH = 2
+"""What an answered operation adds to the length of an order, by which the dead end to report is chosen.
+
+An indeterminate one adds nothing: it may never have happened, so it must not put the blame on an answer. It
+adds 1 as the last of an order that the look-ahead ends, since a read may have needed it.
+"""
 _LOOK_AHEAD = 2
 """Number of upcoming observations that are tested before each placement. More cost more than they save."""
 
@@ -176,6 +182,7 @@ class Search:
         self._observes = [analysis.model.observes(operation) for operation in self._operations]
         self._unplaced = _Unplaced(self._operations, self._observes, analysis)
         self._indeterminate = [operation.outcome is Outcome.UNKNOWN for operation in self._operations]
+        self._lengths = [0 if is_open else _ANSWERED_LENGTH for is_open in self._indeterminate]
         self._twin = self._earlier_twins(analysis)
         self._hashes = [_hash(number) for number in range(len(self._operations))]
         self._make_list(analysis)
@@ -307,8 +314,9 @@ class Search:
                 observation, signature, self._number[entry]
             ):
                 continue
-            if self._length >= self._longest:
-                self._longest = self._length + 1
+            length = self._length + (self._lengths[self._number[entry]] or 1)
+            if length > self._longest:
+                self._longest = length
                 order_with_placement = (self._order, entry, state)
                 self._dead_end = order_with_placement, [observation]
             return True
@@ -326,7 +334,7 @@ class Search:
             return False
         self._reached.add(position)
         self._order = (self._order, entry, self._state)
-        self._length += 1
+        self._length += self._lengths[number]
         self._placed_hash, self._state = placed_hash, after
         self._placed[number] = True
         _unlink(self._unplaced.next, self._unplaced.previous, number)
@@ -346,9 +354,9 @@ class Search:
             self._longest, self._dead_end = self._length, (self._order, self._candidates())
         while self._order is not None:
             self._order, entry, self._state = self._order
-            self._length -= 1
             dropped = self._number[entry] < 0  # the entry is an expiry, not a call
             number = ~self._number[entry] if dropped else self._number[entry]
+            self._length -= self._lengths[number]
             self._placed_hash ^= self._hashes[number]
             self._placed[number] = False
             # Put it back into the lists. Its return entry is 0 if it has none.
@@ -380,7 +388,9 @@ class Search:
             is_call = self._number[entry] >= 0  # otherwise an indeterminate operation was left out here
             if is_call:
                 placed.append(self._operations[self._number[entry]])
-        return DeadEnd(tuple(reversed(placed)), tuple(self._operations[number] for number in refused))
+        # An indeterminate operation needs no place.
+        answered = [number for number in refused if not self._indeterminate[number]] or refused
+        return DeadEnd(tuple(reversed(placed)), tuple(self._operations[number] for number in answered))
 
 
 def _hash(number: int) -> int:

@@ -7,12 +7,13 @@ from math import inf
 
 from raftkv.lab.checkers.assumptions import is_observation
 from raftkv.lab.checkers.elle.explanations import CycleAnomaly
-from raftkv.lab.checkers.elle.transactions import describe_transaction
+from raftkv.lab.checkers.elle.transactions import TransactionAnomaly, describe_transaction
 from raftkv.lab.checkers.history import Operation, Outcome, returned
 from raftkv.lab.checkers.picture.svg import BLUE, RED, box, figure, shortened, tag, text, width_of
 from raftkv.lab.checkers.picture.timeline import PictureTimeline, label
+from raftkv.lab.checkers.prefixes import PREFIX_MODELS
 from raftkv.lab.checkers.report import Report
-from raftkv.lab.checkers.verdict import Anomaly, Validity
+from raftkv.lab.checkers.verdict import Anomaly, Validity, smallest_first
 
 MAX_BARS = 1000
 """Operations in one timeline. Of a longer history, those nearest to the violation are drawn."""
@@ -82,7 +83,8 @@ def evidence(report: Report) -> str:
             return ""
         return text("h2", title) + PictureTimeline(shown, order={}, wrong=()).draw(title)
     if verdict.anomalies:
-        return "".join(part for one in verdict.anomalies for part in _anomaly(one, report.history))
+        anomalies = smallest_first(verdict.anomalies) if report.model in PREFIX_MODELS else verdict.anomalies
+        return "".join(part for one in anomalies for part in _anomaly(one, report.history))
     return "".join(_dead_end(report))
 
 
@@ -169,14 +171,16 @@ def _anomaly(anomaly: Anomaly, history: Sequence[Operation]) -> Iterator[str]:
         yield _cycle(anomaly)
         first_number = len(set(anomaly.operations)) + 1  # the labels continue after those of the cycle
         for number, one in enumerate(anomaly.evidence[:MAX_BARS], first_number):
-            yield text("p", shortened(f"T{number} is {describe_transaction(one)}", MAX_TEXT_CHARS))
-        yield tag("details", text("summary", "As text"), text("pre", shortened(anomaly.text, MAX_TEXT_CHARS)))
+            words = describe_transaction(one, anomaly.cited)
+            yield text("p", shortened(f"T{number} is {words}", MAX_TEXT_CHARS))
+        yield tag("details", text("summary", "As text"), text("pre", anomaly.text))
     else:
         yield text("h2", anomaly.name)
         if named := anomaly.operations[:MAX_BARS]:
             timeline = PictureTimeline(named, order={}, wrong=named)
             yield timeline.draw(f"The operations of the anomaly {anomaly.name}")
-        yield text("pre", shortened(anomaly.text, MAX_TEXT_CHARS))
+        is_proof = isinstance(anomaly, TransactionAnomaly)  # its conclusion comes last
+        yield text("pre", anomaly.text if is_proof else shortened(anomaly.text, MAX_TEXT_CHARS))
     yield _context(history, {}, anomaly.operations)
 
 
@@ -184,7 +188,8 @@ def _cycle(cycle: CycleAnomaly) -> str:
     """Draw a column of transactions with an arrow for each dependency, the last one back to the top."""
     left, pitch, height = 40, 72, 28  # pixels: the margin, the distance between boxes, and a box's height
     numbers = {one: number for number, one in enumerate(dict.fromkeys(cycle.operations), 1)}
-    labels = [shortened(f"T{numbers[one]}  {describe_transaction(one)}", 150) for one in cycle.operations]
+    labels = [f"T{numbers[one]}  {describe_transaction(one, cycle.cited)}" for one in cycle.operations]
+    labels = [shortened(one, 150) for one in labels]
     reasons = [shortened(one, 140) for one in cycle.reasons]
     width = max(*map(width_of, labels), *(width_of(one) + 30 for one in reasons)) + 16
     shapes = []
