@@ -11,15 +11,18 @@ from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.report.blind_spots import blind_spots
 from raftkv.lab.chaos.report.report import write_reports
 from raftkv.lab.chaos.report.run_dir import HISTORY, RUN, RunDirectory, corruption
+from raftkv.lab.chaos.report.story import noting_errors, story
 from raftkv.lab.chaos.report.wording import rule_lines, story_lines, warning_lines
 from raftkv.lab.chaos.systems.etcd import change_log, convergence
 from raftkv.lab.chaos.systems.etcd.replicas import INCOMPLETE_CHANGE_LOG
 from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
 from raftkv.lab.checkers.formats.reader import read_history
+from raftkv.lab.checkers.formats.sources import read_text
 from raftkv.lab.checkers.history import HistoryError, Operation
 from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
+from raftkv.lab.checkers.prefixes import PREFIX_MODELS
 from raftkv.lab.checkers.registry import MODELS, examine_file
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.kv_checks import OTHERS, durability, writes_of
@@ -60,8 +63,25 @@ def check_again(path: Path, min_ops: int | None = None) -> Record:
     record.findings = [*recomputed.values(), *kept]
     record.facts["min_ops"] = thresholds.min_ops
     judge(record, thresholds, (path / "logs").glob("*.log"))
+    _tell_first_wrong_answer(directory, record)
     write_reports(path, record)
     return record
+
+
+def _tell_first_wrong_answer(directory: RunDirectory, record: Record) -> None:
+    """Search the invalid histories for the story, which older releases recorded only for a register."""
+    invalid = {one.model for one in record.findings if one.verdict.validity is Validity.INVALID}
+    files = {model: file for model, file in directory.histories().items() if model in invalid}
+    if CasRegister.name in invalid or files.keys().isdisjoint(PREFIX_MODELS):
+        return
+    with noting_errors(record):
+        record.histories = {
+            model: list(filter(str.strip, read_text(file).split("\n")))
+            for model, file in files.items()
+            if model in PREFIX_MODELS
+        }
+        if lines := story(record):
+            record.facts["story"] = lines
 
 
 def _findings_from_files(directory: RunDirectory, record: Record) -> list[Finding]:

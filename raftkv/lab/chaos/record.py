@@ -6,6 +6,7 @@ from enum import StrEnum
 from typing import Any, NamedTuple, TypedDict
 
 from raftkv.lab.chaos.interface import FaultRecord, NodeState
+from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.report import Report
 from raftkv.lab.workloads.port import Finding
 
@@ -98,6 +99,21 @@ class BrokenRule(TypedDict):
     evidence: list[str]
 
 
+class Symptom(NamedTuple):
+    """What clients saw of a failure: ``events``, each a time and a clause, from ``begin`` to ``end``.
+
+    If a search has found the first wrong answer of a ``model``, ``operations`` are those of the events. The
+    wrong answer is the last of each.
+    """
+
+    begin: float
+    end: float
+    events: Sequence[tuple[float, str]]
+    is_stall: bool = False
+    model: str = ""
+    operations: tuple[Operation, ...] = ()
+
+
 class Facts(TypedDict, total=False):
     """The options and circumstances of a run, under their names in run.json. Older files lack some."""
 
@@ -164,3 +180,5 @@ class Record:
     """The check of the history of a user's system, kept for the report's picture."""
     stalled_kinds: Sequence[str] = ()
     """The kinds of request for which a run with ``--node`` gave up waiting, kept for the story."""
+    symptom: Symptom | None = None
+    """What the story is about, kept for the report and the diagram."""

@@ -18,7 +18,7 @@ from raftkv.lab.chaos.interface import System
 from raftkv.lab.chaos.record import Facts, Record, RunVerdict, Sample
 from raftkv.lab.chaos.report.report import write_reports
 from raftkv.lab.chaos.report.run_dir import write_run_directory
-from raftkv.lab.chaos.report.story import story
+from raftkv.lab.chaos.report.story import noting_errors, story
 from raftkv.text.values import plain
 
 CRASHES = "crashes"
@@ -292,14 +292,10 @@ class Run:
     def _explain(self) -> None:
         """Add the story of a failure, and what the system knows of its cause."""
         record = self.record
-        try:
+        with noting_errors(record):
             self._parts.explain(record)
             if lines := story(record):
                 record.facts["story"] = lines
-        except Exception as error:  # noqa: BLE001 - an explanation must not change the verdict
-            record.facts.setdefault("notes", []).append(
-                f"internal error in explaining the run: {plain(error)}"
-            )
 
 
 async def _first_of(*works: Coroutine[Any, Any, None]) -> None:

@@ -53,6 +53,8 @@ class Source:
         self.random = random
         self.mix = mix
         self.seen: dict[Any, Any] = {}  # each register's last known value, and each client's locks
+        self.has_read_null = False  # in a transaction
+        self._has_zero: set[Key] = set()
         self._keys = [self._name(number) for number in range(mix.keys)]  # the keys in use
         self._names = map(self._name, count(mix.keys))  # fresh keys, to replace those
         self._writes = Counter[Key]()
@@ -79,6 +81,18 @@ class Source:
         if self._writes[key] >= self.mix.max_writes_per_key and key in self._keys:
             self._keys[self._keys.index(key)] = next(self._names)
         return self._writes[key] - 1
+
+    def version(self, key: Key) -> int:
+        """Count a transaction's write of a register, and return a value that is new for it.
+
+        Each key gets 0 once, which some nodes take for no value. That waits until a read has returned null:
+        other nodes read a missing key as 0, and would seem to have observed that write too early.
+        """
+        number = self.written(key) + 1
+        if not self.has_read_null or key in self._has_zero:
+            return number
+        self._has_zero.add(key)
+        return 0
 
     def value(self, key: Key) -> int:
         """Count a write of a register, and return its value."""
@@ -182,7 +196,7 @@ def _read_and_write(source: Source, client: int) -> Request:
             steps.append(["r", source.key(), None])
         else:
             key = source.random.choice(only_read) if only_read else source.key()
-            steps.append(["w", key, source.written(key)])
+            steps.append(["w", key, source.version(key)])
     return {"type": "txn", "txn": steps}
 
 

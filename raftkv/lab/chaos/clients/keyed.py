@@ -365,6 +365,8 @@ class KeyedClients(ABC, Generic[C]):
             self._has_read_missing_key |= call.output is None
         elif call.f == "write" or (call.f == "cas" and call.output is True):
             self._source.seen[call.key] = call.written
+        elif self.plan.generator.model == RW_REGISTER and not self._source.has_read_null:
+            self._source.has_read_null = any(f == "r" and value is None for f, _key, value in call.output)
         if not self.traffic.is_probing:
             self._unknown_to_idle = None
         elif call.f == "write" and call.written not in self.plan.mix.repeated:

@@ -22,7 +22,7 @@ from raftkv.lab.chaos.interface import BETWEEN_SIDES, System
 from raftkv.lab.chaos.nemesis import targets
 from raftkv.lab.chaos.nemesis.catalogue import ELECTION_SECONDS
 from raftkv.lab.chaos.nemesis.processes import Kill
-from raftkv.lab.chaos.nemesis.steps import Purpose, Step
+from raftkv.lab.chaos.nemesis.steps import DEAF, LEADERS_DEPOSED, STALE_NODES_RETURNED, Purpose, Step
 from raftkv.lab.chaos.proxy.link import LinkId
 from raftkv.lab.chaos.record import LeaderChange, StepRecord
 
@@ -39,8 +39,6 @@ READ_BACKS = 6
 
 LONG_TAIL = 5
 """Writes that make a deposed leader's log longer than that of a successor who gets only one."""
-
-LEADERS_DEPOSED = "leaders deposed"
 
 
 class Stalled(Exception):
@@ -150,7 +148,7 @@ class FaultSequence:
         leader, nodes = self._leader, self._system.nodes
         await self._serve([leader], Work.USUAL, READ_BACKS)
         to_minority = partitions.between(self._minority, self._majority)
-        self._cut(partitions.deaf(leader, nodes) + to_minority, [leader], f"{leader} receives nothing")
+        self._cut(partitions.deaf(leader, nodes) + to_minority, [leader], f"{leader} {DEAF}")
         await self._let_deliver()
         self._cut(partitions.mute(leader, nodes), [leader], f"the messages of {leader} are blocked")
         await self._let_deliver()
@@ -314,7 +312,7 @@ class FaultSequence:
     def _cut_off_leader(self, kind: str = "partition-leader") -> None:
         """Cut off the leader, with as many followers as leave a bare majority. All other nodes return."""
         if self._minority:
-            self._log.reached["stale nodes returned for an election"] += len(self._minority)
+            self._log.reached[STALE_NODES_RETURNED] += len(self._minority)
         self._cut_off([self._leader, *self._random.sample(self._followers, self._largest_minority - 1)], kind)
 
     def _cut_off(self, minority: Sequence[str], kind: str = "partition-step") -> None:

@@ -11,24 +11,26 @@ from raftkv.lab.chaos.interface import UNFINISHED, FaultRecord, NodeState
 from raftkv.lab.chaos.log_excerpt import log_excerpt
 from raftkv.lab.chaos.record import ClientOperation, Record, RunVerdict, Sample
 from raftkv.lab.chaos.report.page import FORMAT
+from raftkv.lab.chaos.report.requests import request_of
 from raftkv.lab.chaos.report.run_dir import DIAGRAM, HISTORY, MESSAGES
-from raftkv.lab.chaos.report.symptom import request_of
 from raftkv.lab.chaos.report.wording import (
     FAILED_OPERATIONS,
+    anomaly_texts,
     check_sentence,
     check_title,
-    first_violation,
     other_notes,
     reasons,
     rule_lines,
     run_title,
+    shown_violation,
     story_lines,
     warning_lines,
 )
 from raftkv.lab.checkers.etcd.lock import Hold, holds_of
 from raftkv.lab.checkers.formats.runs_jsonl import read_locks
 from raftkv.lab.checkers.history import Operation
-from raftkv.lab.checkers.verdict import Anomaly, Validity
+from raftkv.lab.checkers.prefixes import PREFIX_MODELS
+from raftkv.lab.checkers.verdict import Anomaly, Validity, smallest_first
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.workloads.lock import FENCED, UNFENCED
 from raftkv.lab.workloads.port import Finding
@@ -80,7 +82,7 @@ def document(record: Record, directory: Path) -> dict[str, Any]:
     work = float(facts.get("stopped", facts["time"]))
     context = None
     named: Sequence[Operation] = ()
-    if violation := first_violation(record.findings):
+    if violation := shown_violation(record):
         finding, named = violation
         context = violation_context(record.operations, finding, named)
     remarks = [*reasons(record), *other_notes(record)]
@@ -175,7 +177,7 @@ def _facts(record: Record) -> list[list[str]]:
 def _finding(finding: Finding, record: Record) -> dict[str, Any]:
     """Return a check's row on the page, with its reason and evidence as one text without repeats."""
     verdict = finding.verdict
-    texts = [verdict.reason, *(f"{one.name}: {one.text}" for one in verdict.anomalies)]
+    texts = [verdict.reason, *(f"{name}: {text}" for name, text in anomaly_texts(finding, MAX_TEXT_CHARS))]
     texts += [f"could not be linearized: {operation_text(one)}" for one in verdict.refused[:10]]
     text = "\n".join(dict.fromkeys(one for one in texts if one))
     return {
@@ -183,7 +185,7 @@ def _finding(finding: Finding, record: Record) -> dict[str, Any]:
         "property": check_sentence(finding.model, record),
         "verdict": verdict.validity.value,
         "operations": finding.operations,
-        "text": text[:MAX_TEXT_CHARS],
+        "text": text if finding.model in PREFIX_MODELS else text[:MAX_TEXT_CHARS],
     }
 
 
@@ -408,8 +410,8 @@ def overlapping_holds(holds: Sequence[Hold], named: Sequence[Operation]) -> dict
 
 
 def cycle(findings: Iterable[Finding]) -> dict[str, Any] | None:
-    """Return the first transaction cycle that was found, or None."""
-    for anomaly in (one for finding in findings for one in finding.verdict.anomalies):
+    """Return the shortest transaction cycle that was found, or None."""
+    for anomaly in smallest_first(one for finding in findings for one in finding.verdict.anomalies):
         if anomaly.name.startswith(CYCLES) and anomaly.operations:
             return _cycle(anomaly)
     return None
@@ -417,7 +419,7 @@ def cycle(findings: Iterable[Finding]) -> dict[str, Any] | None:
 
 def _cycle(anomaly: Anomaly) -> dict[str, Any]:
     nodes = [operation_text(one) for one in anomaly.operations[:MAX_CYCLE_LENGTH]]
-    return {"name": anomaly.name, "text": anomaly.text[:MAX_TEXT_CHARS], "nodes": nodes}
+    return {"name": anomaly.name, "text": anomaly.text, "nodes": nodes}
 
 
 def summary(record: Record) -> Mapping[str, Any]:

@@ -2,18 +2,24 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from enum import Enum
 from itertools import groupby
 from operator import attrgetter
 from typing import NamedTuple
 
+from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS
 from raftkv.lab.chaos.interface import BETWEEN_SIDES, UNFINISHED, FaultRecord
-from raftkv.lab.chaos.record import LeaderChange, Record
-from raftkv.lab.chaos.report.symptom import Symptom, symptom_of
-from raftkv.text.values import counted
+from raftkv.lab.chaos.nemesis.steps import DEAF
+from raftkv.lab.chaos.record import LeaderChange, Record, Symptom
+from raftkv.lab.chaos.report.symptom import symptom_of
+from raftkv.text.values import counted, plain
 
 MAX_LINES, LAST_LINES, MAX_RARE_LINES = 11, 2, 3
 """Lines of events in all, those kept from the end, and those kept for restarts and repeated messages."""
+
+MIN_OTHER_LINES = 6
+"""Lines that are left for other events, however many the requests take."""
 
 MAX_STEPS = 4
 """Steps that are named. Further ones are only counted."""
@@ -46,9 +52,18 @@ class _Event(NamedTuple):
 _Line = list[_Event]
 
 
+@contextmanager
+def noting_errors(record: Record) -> Iterator[None]:
+    """Turn an error in explaining a run into a note."""
+    try:
+        yield
+    except Exception as error:  # noqa: BLE001 - an explanation must not change the verdict
+        record.facts.setdefault("notes", []).append(f"internal error in explaining the run: {plain(error)}")
+
+
 def story(record: Record) -> list[str]:
-    """Return the lines of a failed run's story, or [] if its kind of failure has none."""
-    symptom = symptom_of(record)
+    """Return the lines of a failed run's story, or [] if it has none. This sets ``record.symptom``."""
+    symptom = record.symptom = symptom_of(record)
     if symptom is None:
         return []
     faults = [
@@ -67,8 +82,16 @@ def story(record: Record) -> list[str]:
     if others := sorted({one.kind for one in faults if not any(_fault_events(one, faults))}):
         lines.append(f"other faults in that time: {', '.join(others)}")
     elif not faults:
-        lines.append(f"no fault was active from {symptom.begin:.1f} s on")
+        lines.append(f"no fault was active from {symptom.begin:.1f} s on{_last_fault(record, symptom)}")
     return [*lines, *_steps(record, symptom)]
+
+
+def _last_fault(record: Record, symptom: Symptom) -> str:
+    """Return a clause on the last fault before a story without any, if the system may still have felt it."""
+    earliest = symptom.end - RECOVERY_SECONDS
+    recent = [one for one in record.faults if one.targets and earliest <= one.ended < symptom.begin]
+    last = max(recent, key=attrgetter("ended"), default=None)
+    return f"; {last.kind} ({last.detail}) had ended at {last.ended:.1f} s" if last else ""
 
 
 def _leader_events(record: Record, begin: float, end: float) -> Iterator[_Event]:
@@ -107,7 +130,9 @@ def _fault_events(fault: FaultRecord, faults: Sequence[FaultRecord]) -> Iterator
         yield _Event(fault.begun, f"{_are(nodes)} paused", _Topic.PAUSE)
         ending = f"{_are(nodes)} resumed"
     elif fault.kind == "restart-rolling":
-        yield _Event(fault.begun, f"{_are(nodes)} restarted in turn", _Topic.RESTART)
+        yield _Event(
+            fault.begun, f"{_are(nodes)} restarted in turn, until {fault.ended:.1f} s", _Topic.RESTART
+        )
     elif fault.group in ("kill", "torn"):
         yield _Event(fault.begun, f"{_are(nodes)} killed", _Topic.RESTART)
         ending = f"{_are(nodes)} restarted"
@@ -136,8 +161,16 @@ def _cut_text(cut: FaultRecord, faults: Sequence[FaultRecord]) -> str:
         text = f"{_are(first.split(', '))} cut off from {other_sides[0]}"
     else:
         text = f"messages pass {first}" if cut.kind == "partition-ring" else first
-    back = [node for one in faults if _replaces(cut, one) for node in one.targets if node not in cut.targets]
+    before = [node for one in faults if _replaces(cut, one) for node in _cut_off(one, faults)]
+    back = [node for node in before if node not in _cut_off(cut, faults)]
     return f"{text}; {_are(back)} back" if back else text
+
+
+def _cut_off(cut: FaultRecord, faults: Sequence[FaultRecord]) -> list[str]:
+    """Return a cut's targets, and the nodes that it keeps cut off without naming them."""
+    keeps = cut.kind == "partition-step" and cut.detail.endswith(DEAF)
+    kept = [node for one in faults if keeps and _replaces(cut, one) for node in one.targets]
+    return list(dict.fromkeys([*cut.targets, *kept]))
 
 
 def _are(nodes: Sequence[str]) -> str:
@@ -173,7 +206,7 @@ def _abridged(lines: Sequence[_Line]) -> Iterator[str]:
     rare = [number for number in numbers if _has(lines[number], _Topic.RESTART, _Topic.REPEAT)]
     rare += [number for number in numbers if _has(lines[number], _Topic.LINKS)][:1]
     by_rank = dict.fromkeys([*requests, *rare[:MAX_RARE_LINES], *numbers[-LAST_LINES:], *numbers])
-    kept = list(by_rank)[:MAX_LINES]
+    kept = list(by_rank)[: max(MAX_LINES, len(requests) + MIN_OTHER_LINES)]
     for is_kept, group in groupby(numbers, key=kept.__contains__):
         stretch = [lines[number] for number in group]
         if is_kept or len(stretch) == 1:

@@ -1,45 +1,50 @@
-"""The symptom of a failure: the requests around a wrong answer about a register, or a stall."""
+"""The symptom of a failure: the requests around the first wrong answer, or a stall."""
 
 import json
 from collections.abc import Sequence
-from math import inf
-from typing import Any, NamedTuple
+from itertools import islice
+from typing import Any
 
 from raftkv.lab.chaos.checks.coverage import UNAVAILABLE_SECONDS
 from raftkv.lab.chaos.checks.verdict import timed
-from raftkv.lab.chaos.clients.calls import as_text
-from raftkv.lab.chaos.record import ClientOperation, Record
+from raftkv.lab.chaos.record import Record, Symptom
+from raftkv.lab.chaos.report.contradiction import contradiction
+from raftkv.lab.chaos.report.requests import LATE_REPLY_SECONDS, Words, end_of, request_of
+from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
 from raftkv.lab.checkers.formats.reader import parse_history
+from raftkv.lab.checkers.formats.records import parse_records
 from raftkv.lab.checkers.history import Operation, Outcome, returned
 from raftkv.lab.checkers.linearizability.models import CasRegister
+from raftkv.lab.checkers.prefixes import PREFIX_MODELS, shortest_invalid_prefix
 from raftkv.lab.checkers.verdict import Validity, Verdict
-from raftkv.lab.workloads.record import MAX_CLIENTS, client_name, operation_text
+from raftkv.lab.workloads.record import client_name
 from raftkv.text.values import counted
 
 STALLS = ("progress", "last words", "healing")
 """The checks that fail if the system stops serving."""
 
-LATE_REPLY_SECONDS = 0.2
-"""A write whose reply takes longer becomes two events, since faults may come in between."""
+MAX_SEARCHED_EVENTS = 300_000
+"""Events that the search for the first wrong answer checks in all. Beyond them, the run gets no story."""
+
+MAX_PREFIX_EVENTS = MAX_SEARCHED_EVENTS // 4
+"""Events that are read for that search. It could not finish on a longer prefix."""
+
+AFTERMATH_SECONDS = 1.0
+"""The story begins this long before its first request, since damage often shows just after its fault."""
 
 RULE_SECONDS, RULE_LEAD_SECONDS = 3.0, 0.5
 """If a rule was broken this shortly before the write, the story begins a moment before that instead."""
 
 
-class Symptom(NamedTuple):
-    """The clients' ``events``, each a time and a clause. The story runs from ``begin`` to ``end``."""
-
-    begin: float
-    end: float
-    events: Sequence[tuple[float, str]]
-    is_stall: bool = False
-
-
 def symptom_of(record: Record) -> Symptom | None:
-    """Return the symptom of a violation on a register or of a stall, and None for any other run."""
+    """Return the symptom of a wrong answer or of a stall, or None if the run's failure has none."""
     invalid = {one.model: one.verdict for one in record.findings if one.verdict.validity is Validity.INVALID}
     if CasRegister.name in invalid:
         return _wrong_answer(record, invalid[CasRegister.name])
+    models = [model for model in invalid if model in PREFIX_MODELS and model in record.histories]
+    found = [_first_wrong_answer(record, model, MAX_SEARCHED_EVENTS // len(models)) for model in models]
+    if symptoms := [one for one in found if one]:
+        return min(symptoms, key=lambda one: one.end)
     if record.stalled_kinds or not invalid.keys().isdisjoint(STALLS):
         return _stall(record)
     return None
@@ -49,10 +54,10 @@ def _stall(record: Record) -> Symptom | None:
     # If only one kind of request has stalled, the others may go on succeeding.
     kind = record.stalled_kinds[0] if len(record.stalled_kinds) == 1 else ""
     requests = [one for one in record.operations if one.words.startswith(kind)]
-    last = max((one for one in requests if one.outcome == "ok"), key=_end, default=None)
+    last = max((one for one in requests if one.outcome == "ok"), key=end_of, default=None)
     if last is None:
         return None
-    begin, end = _end(last), max(map(_end, requests))
+    begin, end = end_of(last), max(map(end_of, requests))
     if end - begin < UNAVAILABLE_SECONDS:
         return None
     later = counted(sum(one.call > begin for one in requests), kind or "request")
@@ -64,29 +69,53 @@ def _stall(record: Record) -> Symptom | None:
     )
 
 
-def _end(operation: ClientOperation) -> float:
-    return operation.returned or operation.call
+def _first_wrong_answer(record: Record, model: str, max_events: int) -> Symptom | None:
+    """Search a history of one of the ``PREFIX_MODELS``. Return None if ``max_events`` do not suffice."""
+    lines = list(islice(record.histories[model], 1 + MAX_PREFIX_EVENTS))
+    times = [event["time"] for event in map(json.loads, lines[1:]) if event["process"] != NEMESIS]
+    records = parse_records("\n".join(lines), model, order="lines")
+    if (prefix := shortest_invalid_prefix(records, model, max_events)) is None:
+        return None
+    found = contradiction(records, model, prefix, times)
+    [wrong], others = timed([prefix.last], times), timed(dict.fromkeys(found.others), times)
+    if (request := request_of(record.operations, wrong)) is None:
+        return None
+    words = Words(model, records.keys[records.operations.index(prefix.last)], found.cited)
+    events = [event for one in others for event in words.events(one, request_of(record.operations, one))]
+    end, text = end_of(request), f"wrong answer: {words.exchange(wrong, request)}{found.remark}"
+    if end - request.call > LATE_REPLY_SECONDS:
+        text += f" (asked at {request.call:.1f} s)"
+    first_call = min(one.call for one in [wrong, *others])
+    begin = min(max(0.0, first_call - AFTERMATH_SECONDS), _with_broken_rule(record, first_call))
+    return Symptom(begin, end, [*events, (end, text)], model=model, operations=(*others, wrong))
+
+
+def _with_broken_rule(record: Record, begin: float) -> float:
+    """Return when a story begins whose first request is at ``begin``."""
+    rule = record.facts.get("broken_rule")
+    if rule and rule["time"] is not None and begin - RULE_SECONDS < rule["time"] < begin:
+        return max(0.0, rule["time"] - RULE_LEAD_SECONDS)
+    return begin
 
 
 def _wrong_answer(record: Record, verdict: Verdict) -> Symptom | None:
+    """Return the symptom of a violation on a register."""
     named = [one for anomaly in verdict.anomalies for one in anomaly.operations] or verdict.refused
     if not named:
         return None
     wrong = min(named, key=returned)
     if (request := request_of(record.operations, wrong)) is None:
         return None
-    end = _end(request)
+    end = end_of(request)
     history = [one for one in _history(record, wrong.key) if one.call < end and one.call != wrong.call]
     contradicted = _contradicted(wrong, history)
     # The write of the value that the wrong answer saw may be much older, and then it is only mentioned.
     origin = _writes_of(_value_seen(wrong), history)[-1:]
     told = dict.fromkeys([*origin, *contradicted])
-    events = [event for one in told for event in _events(one, request_of(record.operations, one))]
-    begin = min(one.call for one in [wrong, *(contradicted or origin)])
-    rule = record.facts.get("broken_rule")
-    if rule and rule["time"] is not None and begin - RULE_SECONDS < rule["time"] < begin:
-        begin = max(0.0, rule["time"] - RULE_LEAD_SECONDS)
-    return Symptom(begin, end, [*events, (end, f"wrong answer: {_exchange(wrong, request)}")])
+    words = Words(CasRegister.name)
+    events = [event for one in told for event in words.events(one, request_of(record.operations, one))]
+    begin = _with_broken_rule(record, min(one.call for one in [wrong, *(contradicted or origin)]))
+    return Symptom(begin, end, [*events, (end, f"wrong answer: {words.exchange(wrong, request)}")])
 
 
 def _contradicted(wrong: Operation, history: Sequence[Operation]) -> list[Operation]:
@@ -131,40 +160,3 @@ def _history(record: Record, key: Any) -> list[Operation]:
     events = [event for event in map(json.loads, lines) if event["key"] == key]
     recorded = parse_history("\n".join([header, *map(json.dumps, events)]), CasRegister.name)
     return list(timed(recorded.operations, [event["time"] for event in events]))
-
-
-def request_of(requests: Sequence[ClientOperation], operation: Operation) -> ClientOperation | None:
-    """Return the request that made an operation of a history. The client's earlier ones may still be open."""
-    client = operation.process % MAX_CLIENTS
-    own = (one for one in requests if one.process % MAX_CLIENTS == client)
-    open_then = (one for one in own if one.call - 1e-6 <= operation.call <= (one.returned or inf))
-    return max(open_then, key=lambda one: one.call, default=None)
-
-
-def _events(operation: Operation, request: ClientOperation | None) -> list[tuple[float, str]]:
-    if request is None:  # the run ended while it was in flight
-        return [(operation.call, operation_text(operation))]
-    if _end(request) - request.call <= LATE_REPLY_SECONDS:
-        return [(_end(request), _exchange(operation, request))]
-    client = client_name(request.process)
-    reply = f"{client} gets the answer to its {operation.name}: {_answer(operation, request)}"
-    return [(request.call, _question(operation, request)), (_end(request), reply)]
-
-
-def _exchange(operation: Operation, request: ClientOperation) -> str:
-    return f"{_question(operation, request)}: {_answer(operation, request)}"
-
-
-def _question(operation: Operation, request: ClientOperation) -> str:
-    values = [as_text(value) for value in operation.input[2:]]
-    forms = {"read": "read key {}", "write": "set key {} to {}", "cas": "change key {} from {} to {}"}
-    action = forms[operation.name].format(operation.key, *values)
-    return f"{client_name(request.process)} asks {request.node} to {action}"
-
-
-def _answer(operation: Operation, request: ClientOperation) -> str:
-    if request.outcome != "ok":
-        return request.error or "no reply"
-    if operation.name == "read":
-        return "no such key" if operation.output is None else as_text(operation.output)
-    return "it does not have that value" if operation.output is False else "ok"

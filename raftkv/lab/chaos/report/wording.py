@@ -4,19 +4,21 @@ from collections.abc import Iterable, Iterator
 
 from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS, idle_groups
 from raftkv.lab.chaos.interface import UNFINISHED, FaultRecord
+from raftkv.lab.chaos.nemesis.steps import LEADERS_DEPOSED, STALE_NODES_RETURNED
 from raftkv.lab.chaos.options import workload_title
 from raftkv.lab.chaos.record import BrokenRule, Record, RunVerdict
 from raftkv.lab.chaos.report.blind_spots import blind_spots
 from raftkv.lab.checkers.assumptions import describe_check
 from raftkv.lab.checkers.elle.levels import STRICT, describe_levels
 from raftkv.lab.checkers.history import Operation
+from raftkv.lab.checkers.prefixes import PREFIX_MODELS
 from raftkv.lab.checkers.registry import MODELS
-from raftkv.lab.checkers.verdict import Validity
+from raftkv.lab.checkers.verdict import Validity, smallest_first
 from raftkv.lab.workloads.port import Finding
 from raftkv.lab.workloads.record import operation_text
 
 MAX_FINDING_CHARS = 2000
-"""The text of a finding is truncated to this many characters."""
+"""The text of a finding is truncated to this many characters. ``anomaly_texts`` has the exception."""
 
 MAX_REFUSED = 3
 """Operations that are printed of those that could not be linearized. The report page has the others."""
@@ -80,9 +82,31 @@ def evidence_lines(finding: Finding, record: Record) -> Iterator[str]:
         yield f"the check: {sentence}"
     for operation in verdict.refused[:MAX_REFUSED]:
         yield f"could not be placed: {operation_text(operation)[:MAX_FINDING_CHARS]}"
-    for anomaly in verdict.anomalies:
-        if anomaly.text != verdict.reason:
-            yield f"{anomaly.name}: {anomaly.text[:MAX_FINDING_CHARS]}"
+    yield from (f"{name}: {text}" for name, text in anomaly_texts(finding) if text != verdict.reason)
+
+
+def anomaly_texts(finding: Finding, max_chars: int = MAX_FINDING_CHARS) -> Iterator[tuple[str, str]]:
+    """Yield the name and the text of each anomaly.
+
+    Those of the ``PREFIX_MODELS`` are proofs, which must not break off. The smallest comes first, and is
+    whole. Of the others, a long one is only named.
+    """
+    anomalies = finding.verdict.anomalies
+    if finding.model not in PREFIX_MODELS:
+        yield from ((one.name, one.text[:max_chars]) for one in anomalies)
+        return
+    for number, one in enumerate(smallest_first(anomalies)):
+        if number and len(one.text) > max_chars:
+            yield one.name, f"its explanation has {len(one.text.splitlines())} lines, and is in report.json"
+        else:
+            yield one.name, one.text
+
+
+def shown_violation(record: Record) -> tuple[Finding, tuple[Operation, ...]] | None:
+    """Return the finding and the operations that pictures show: the story's, or else the first named."""
+    if (symptom := record.symptom) and symptom.operations:
+        return next(one for one in record.findings if one.model == symptom.model), symptom.operations
+    return first_violation(record.findings)
 
 
 def first_violation(findings: Iterable[Finding]) -> tuple[Finding, tuple[Operation, ...]] | None:
@@ -178,8 +202,10 @@ def other_notes(record: Record) -> Iterator[str]:
     """Yield notes on the faults at a violation, the isolation levels, and what was left out."""
     if record.faults and not story_lines(record):
         yield from faults_at_violation(record)
-    if reached := record.facts.get("reached"):
-        yield "; ".join(f"{state}: {count}" for state, count in reached.items())
+    first = first_violation(record.findings)
+    if first and first[0].model in PREFIX_MODELS and not story_lines(record):
+        yield "this violation may not be the first: the search for the first wrong answer did not finish"
+    yield from _reached(record)
     if (anomalies := record.facts.get("anomaly_types")) is not None:
         levels = describe_levels(anomalies, record.facts.get("undecided") or ())
         yield from (f"the history {text}" for text in levels)
@@ -204,6 +230,22 @@ def other_notes(record: Record) -> Iterator[str]:
         yield f"{len(untried)} of {len(kinds)} kinds of fault were not tried; {advice}"
     if record.verdict in (RunVerdict.PASSED, RunVerdict.INCONCLUSIVE):
         yield from blind_spots(record)
+
+
+def _reached(record: Record) -> Iterator[str]:
+    """Yield how often the sequences have reached each state, without the counts that may be false."""
+    reached, leaders = dict(record.facts.get("reached", {})), record.facts.get("leaders", ())
+    has_roles = any(node.role == "leader" for sample in record.samples for node in sample.nodes)
+    is_known = has_roles or any(one["term"] for one in leaders)
+    if not is_known and not leaders:  # any node has stood in for the leader
+        reached.pop(LEADERS_DEPOSED, None)
+        reached.pop(STALE_NODES_RETURNED, None)
+    if record.verdict is RunVerdict.FAILED:  # the run may have ended before a new leader was counted
+        reached = {state: count for state, count in reached.items() if count}
+    if reached:
+        guess = ", which guess who leads" if leaders and not is_known else ""
+        counts = "; ".join(f"{state}: {count}" for state, count in reached.items())
+        yield f"counted in the sequences{guess}: {counts}"
 
 
 def reasons(record: Record) -> list[str]:

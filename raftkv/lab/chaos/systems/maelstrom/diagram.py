@@ -8,15 +8,15 @@ from math import inf
 from operator import attrgetter, itemgetter
 from typing import Any, NamedTuple
 
-from raftkv.lab.chaos.record import Record
-from raftkv.lab.chaos.report.symptom import Symptom, symptom_of
+from raftkv.lab.chaos.record import Record, Symptom
 from raftkv.lab.chaos.report.wording import (
     check_sentence,
     check_title,
     culprit,
-    first_violation,
     rule_lines,
     run_title,
+    shown_violation,
+    story_lines,
 )
 from raftkv.lab.chaos.systems.maelstrom.history import NodeCall
 from raftkv.lab.chaos.systems.maelstrom.journal import Traced
@@ -51,13 +51,13 @@ def diagram(record: Record, network: MessageNetwork, calls: Sequence[NodeCall], 
     lanes = network.nodes
     finding = next(one for one in record.findings if one.verdict.validity is Validity.INVALID)
     moment, lane = stopped, None  # when and at which node the failure is drawn
-    if violation := first_violation(record.findings):
+    symptom = record.symptom
+    if violation := shown_violation(record):
         finding, operations = violation
-        operation = culprit(operations)
+        operation = operations[-1] if symptom and symptom.operations else culprit(operations)
         moment = min(stopped, operation.returned or operation.call)
         lane = next((lanes.index(call.node) for call in calls if call.sent == operation.call), None)
 
-    symptom = symptom_of(record) if "story" in record.facts else None
     if symptom and symptom.is_stall:
         moment = min(stopped, symptom.begin + STALL_SECONDS)
 
@@ -75,6 +75,8 @@ def diagram(record: Record, network: MessageNetwork, calls: Sequence[NodeCall], 
 
     verdict = finding.verdict
     explanation = verdict.anomalies[0].text if verdict.anomalies else verdict.reason
+    if symptom and symptom.operations:  # the anomaly may be a later one than the answer that is drawn
+        explanation = "\n".join([symptom.events[-1][1], *story_lines(record)])
     detail, *context = explanation.splitlines()
     failure_step = {"t": moment, "lane": lane, "text": detail, "weight": 2}
     annotations, entries = _annotations(network, begin, end, lambda time: distance(time) <= radius)

@@ -1,0 +1,105 @@
+"""The requests behind a history's operations, and their words in a story."""
+
+from collections.abc import Sequence
+from itertools import groupby
+from math import inf
+from typing import Any
+
+from raftkv.lab.chaos.clients.calls import as_text
+from raftkv.lab.chaos.record import ClientOperation
+from raftkv.lab.checkers.elle.transactions import Cited, describe_steps, format_list, requested_steps
+from raftkv.lab.checkers.formats.records import BANK, COUNTER, SET, TRANSACTIONAL
+from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.linearizability.models import CasRegister, Mutex
+from raftkv.lab.checkers.values import show, show_name
+from raftkv.lab.checkers.verdict import output_of
+from raftkv.lab.workloads.record import MAX_CLIENTS, client_name, operation_text
+
+LATE_REPLY_SECONDS = 0.2
+"""A write whose reply takes longer becomes two events, since faults may come in between."""
+
+
+def request_of(requests: Sequence[ClientOperation], operation: Operation) -> ClientOperation | None:
+    """Return the request that made an operation of a history. The client's earlier ones may still be open."""
+    client = operation.process % MAX_CLIENTS
+    own = (one for one in requests if one.process % MAX_CLIENTS == client)
+    open_then = (one for one in own if one.call - 1e-6 <= operation.call <= (one.returned or inf))
+    return max(open_then, key=lambda one: one.call, default=None)
+
+
+def end_of(request: ClientOperation) -> float:
+    """Return the time of a request's reply, or of its call if it has none."""
+    return request.returned or request.call
+
+
+class Words:
+    """The words for a model's operations. ``key`` names a set or counter. Lists show what is ``cited``."""
+
+    def __init__(self, model: str, key: Any = None, cited: Cited | None = None) -> None:
+        self._model, self._key, self._cited = model, key, cited or {}
+
+    def events(self, operation: Operation, request: ClientOperation | None) -> list[tuple[float, str]]:
+        """Return a request and its reply as one event or two, each a time and a clause."""
+        if request is None:  # the run ended while it was in flight
+            return [(operation.call, operation_text(operation))]
+        if end_of(request) - request.call <= LATE_REPLY_SECONDS:
+            return [(end_of(request), self.exchange(operation, request))]
+        client = client_name(request.process)
+        reply = f"{client} gets the answer to its {operation.name}: {self._answer(operation, request)}"
+        return [(request.call, self._question(operation, request)), (end_of(request), reply)]
+
+    def exchange(self, operation: Operation, request: ClientOperation) -> str:
+        """Return a request and its reply as one clause."""
+        return f"{self._question(operation, request)}: {self._answer(operation, request)}"
+
+    def _question(self, operation: Operation, request: ClientOperation) -> str:
+        return f"{client_name(request.process)} asks {request.node} to {self._action(operation)}"
+
+    def _action(self, operation: Operation) -> str:
+        if self._model == CasRegister.name:
+            forms = {"read": "read key {}", "write": "set key {} to {}", "cas": "change key {} from {} to {}"}
+            return forms[operation.name].format(operation.key, *map(as_text, operation.input[2:]))
+        if self._model in TRANSACTIONAL:
+            return describe_steps(operation, {}, answered=False)
+        if self._model == Mutex.name:
+            return f"{operation.name} lock {show_name(operation.key)}"
+        if self._model == BANK:
+            forms = {"read": "read all accounts", "transfer": "transfer {2} from {0} to {1}"}
+            return forms[operation.name].format(*operation.input[1:])
+        subject = f"the {self._model}" if self._key is None else f"{self._model} {show_name(self._key)}"
+        return (
+            f"read {subject}" if operation.name == "read" else f"add {show(operation.input[1])} to {subject}"
+        )
+
+    def _answer(self, operation: Operation, request: ClientOperation) -> str:
+        if self._model == CasRegister.name:
+            return _of_register(operation, request)
+        if operation.outcome is not Outcome.OK:
+            return _without_result(operation, request)
+        output = output_of(operation)
+        if self._model in TRANSACTIONAL and any(step[0] == "r" for step in requested_steps(operation)):
+            results = groupby(step for step in output if step[0] == "r")  # a repeated read is told once
+            reads = operation._replace(output=tuple(step for step, _repeats in results))
+            return f"ok, {describe_steps(reads, self._cited, answered=True)}"
+        if operation.name != "read":
+            return "ok"
+        if output is None or self._model == COUNTER:
+            return show(output)
+        if self._model == SET:
+            return format_list(output, self._cited.get(None, ()))
+        return ", ".join(f"{account} has {show(balance)}" for account, balance in output) or "no account"
+
+
+def _of_register(operation: Operation, request: ClientOperation) -> str:
+    if request.outcome != "ok":
+        return request.error or "no reply"
+    if operation.name == "read":
+        return "no such key" if operation.output is None else as_text(operation.output)
+    return "it does not have that value" if operation.output is False else "ok"
+
+
+def _without_result(operation: Operation, request: ClientOperation) -> str:
+    if request.outcome == "ok":  # an answer that the history has as a failure: the lock was denied
+        return "refused"
+    outcome = "failed" if operation.outcome is Outcome.FAIL else "indeterminate"
+    return f"{outcome}: {request.error.removeprefix('Failed: ')}" if request.error else outcome

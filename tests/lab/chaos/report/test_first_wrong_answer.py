@@ -1,0 +1,234 @@
+"""The story of each model's first wrong answer, and the lines around it, on small written histories."""
+
+from random import Random
+
+import pytest
+
+from raftkv.cli.lab.chaos import verdict_lines
+from raftkv.lab.chaos.clients.calls import Call, history_lines
+from raftkv.lab.chaos.clients.generators import Mix, Source
+from raftkv.lab.chaos.interface import FaultRecord
+from raftkv.lab.chaos.recheck import check_again
+from raftkv.lab.chaos.record import RunVerdict
+from raftkv.lab.chaos.report import symptom, wording
+from raftkv.lab.chaos.report.run_dir import write_run_directory
+from raftkv.lab.checkers.history import Outcome
+from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
+from raftkv.lab.workloads.port import Finding
+from tests.lab.chaos.records import a_record
+from tests.lab.chaos.systems.maelstrom.runs import page_data
+
+FAILED, UNKNOWN = Outcome.FAIL, Outcome.UNKNOWN
+KILL = FaultRecord("kill-one", "kill", ("n1",), "kill -9 of n1", 1.5, 1.8)
+
+
+def call(client, time, f, value=None, result=None, *, until=None):
+    """Return a request of client N to node N. ``result`` may be an outcome."""
+    request = {"type": f, "txn": value} if f == "txn" else {"type": f, "key": "k", "value": value}
+    made = Call(client, f"n{client}", request, time, until or time + 0.01, Outcome.OK, result, "")
+    if isinstance(result, Outcome):
+        made.outcome, made.output, made.error = result, None, "timeout"
+        made.returned = None if result is UNKNOWN else made.returned
+    return made
+
+
+def txn(client, time, *steps, outcome=None, until=None):
+    asked = [[verb, key, None if verb == "r" else value] for verb, key, value in steps]
+    return call(client, time, "txn", asked, outcome or [list(step) for step in steps], until=until)
+
+
+@pytest.fixture
+def check(tmp_path):
+    """Write a run without a story, as older releases did, and check it again."""
+
+    def check(model, calls, faults=(), **header):
+        record = a_record()
+        record.facts |= {"system": "Toy", "custom": True}
+        record.samples, record.changes, record.ends, record.findings = [], [], [], []
+        record.operations, record.faults = [one.for_report(model) for one in calls], list(faults)
+        record.histories = {model: history_lines(calls, {"model": model, **header})}
+        write_run_directory(tmp_path, record)
+        return check_again(tmp_path)
+
+    return check
+
+
+def told(record):
+    return [line.strip() for line in record.facts["story"] if not line.startswith("no fault")]
+
+
+STORIES = {
+    "set: lost": (
+        [call(1, 1, "add", 7), call(2, 2, "read", None, []), call(3, 9, "read", None, [])],
+        "1.0 s  c1 asks n1 to add 7 to set k: ok",
+        "2.0 s  wrong answer: c2 asks n2 to read set k: [], which lacks 7",
+    ),
+    "set: the add of an element that only a read has shown": (
+        [call(1, 1, "add", 7, UNKNOWN), call(2, 2, "read", None, [7]), call(3, 3, "read", None, [])],
+        "1.0 s  c1 asks n1 to add 7 to set k: indeterminate: timeout",
+        "2.0 s  c2 asks n2 to read set k: [7]",
+        "3.0 s  wrong answer: c3 asks n3 to read set k: [], which lacks 7",
+    ),
+    "set: the failure is reported last": (
+        [call(1, 1, "add", 7, FAILED, until=3), call(2, 2, "read", None, [7])],
+        "2.0 s  c2 asks n2 to read set k: [7]",
+        "3.0 s  wrong answer: c1 asks n1 to add 7 to set k: failed: timeout, but a read saw it"
+        " (asked at 1.0 s)",
+    ),
+    "counter: too low": (
+        [call(1, 1, "add", 4), call(2, 2, "read", None, 0), call(3, 9, "read", None, 0)],
+        "1.0 s  c1 asks n1 to add 4 to counter k: ok",
+        "2.0 s  wrong answer: c2 asks n2 to read counter k: 0, but the adds acknowledged before sum to 4",
+    ),
+    "counter: too high, and an innocent add fails later": (
+        [call(1, 1, "add", 1, UNKNOWN), call(3, 1.5, "add", 4, FAILED, until=5), call(2, 2, "read", None, 2)],
+        "1.0 s  c1 asks n1 to add 1 to counter k: indeterminate: timeout",
+        "2.0 s  wrong answer: c2 asks n2 to read counter k: 2, but the acknowledged adds sum to 0,"
+        " and the indeterminate ones to 1",
+    ),
+    "mutex: two holders": (
+        [call(1, 0, "acquire", 1, UNKNOWN), call(2, 1, "acquire", 2, True), call(3, 2, "acquire", 3, True)],
+        "1.0 s  c2 asks n2 to acquire lock k: ok",
+        "2.0 s  wrong answer: c3 asks n3 to acquire lock k: ok, but by the other answers it was held",
+    ),
+    "mutex: a refused acquire took effect": (
+        [call(1, 1, "acquire", 1, False), call(1, 2, "release", 1, True)],
+        "1.0 s  c1 asks n1 to acquire lock k: refused",
+        "2.0 s  wrong answer: c1 asks n1 to release lock k: ok, but by the other answers it was free",
+    ),
+    "list-append: stale": (
+        [txn(1, 1, ("append", "x", 1)), txn(2, 2, ("r", "x", [])), txn(3, 9, ("r", "x", [1, 1]))],
+        "1.0 s  c1 asks n1 to append 1 to x: ok",
+        "2.0 s  wrong answer: c2 asks n2 to read x: ok, read x []; it did not see the write of 1 to x",
+    ),
+    "list-append: the writer of a duplicate": (
+        [txn(1, 1, ("append", "x", 1), until=3), txn(2, 2, ("r", "x", [1, 1]))],
+        "1.0 s  c1 asks n1 to append 1 to x",
+        "2.0 s  wrong answer: c2 asks n2 to read x: ok, read x [1 1]; x has 1 more than once",
+        "3.0 s  c1 gets the answer to its txn: ok",
+    ),
+    "rw-register: a missing key is read as 0": (
+        [txn(1, 1, ("r", "x", 0)), txn(2, 2, ("w", "x", 0))],
+        "1.0 s  wrong answer: c1 asks n1 to read x: ok, read x 0; no request had written 0 to x",
+    ),
+    "rw-register: a failed write is read": (
+        [txn(1, 1, ("w", "x", 1), outcome=FAILED), txn(2, 2, ("r", "x", 1))],
+        "1.0 s  c1 asks n1 to write 1 to x: failed: timeout",
+        "2.0 s  wrong answer: c2 asks n2 to read x: ok, read x 1; the request to write 1 to x failed",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", STORIES)
+def test_the_story_has_the_first_wrong_answer_and_what_it_contradicts(name, check):
+    calls, *lines = STORIES[name]
+    assert told(check(name.split(":")[0], calls)) == lines
+
+
+def test_a_bank_tells_the_transfers_since_the_last_right_read(check):
+    calls = [
+        call(1, 1, "read", None, {"a": 5, "b": 5}),
+        call(2, 2, "transfer", {"from": "a", "to": "b", "amount": 3}),
+        call(3, 3, "read", None, {"a": 2, "b": 5}),
+    ]
+    assert told(check("bank", calls, total=10)) == [
+        "1.0 s  c1 asks n1 to read all accounts: a has 5, b has 5",
+        "2.0 s  c2 asks n2 to transfer 3 from a to b: ok",
+        "3.0 s  wrong answer: c3 asks n3 to read all accounts: a has 2, b has 5, a total of 7 instead of 10",
+    ]
+
+
+def test_an_answer_that_the_runs_level_allows_is_not_wrong(check):
+    calls, *_ = STORIES["list-append: stale"]
+    assert told(check("list-append", calls, consistency="serializable"))[-1].startswith("9.0 s  wrong answer")
+
+
+LOST = [call(1, 2, "add", 7), call(2, 3, "read", None, [])]
+
+
+@pytest.mark.parametrize(
+    ("fault", "line"),
+    [
+        (KILL, "1.8 s  n1 is restarted"),
+        (KILL._replace(kind="restart-rolling", ended=2.5), "1.5 s  n1 is restarted in turn, until 2.5 s"),
+        (
+            KILL._replace(begun=0.1, ended=0.5),
+            "no fault was active from 1.0 s on; kill-one (kill -9 of n1) had ended at 0.5 s",
+        ),
+    ],
+)
+def test_a_fault_that_has_just_ended_is_told(fault, line, check):
+    assert line in [one.strip() for one in check("set", LOST, [fault]).facts["story"]]
+
+
+def test_a_node_is_not_back_while_a_deaf_leader_is_added_to_its_cut(check):
+    details = [("n3", "n3 | n1, n2"), ("n1", "n1 receives nothing"), ("n1", "the messages of n1 are blocked")]
+    cuts = [
+        FaultRecord("partition-step", "partition", (node,), detail, at / 2, at / 2 + 0.5)
+        for at, (node, detail) in enumerate(details, 3)
+    ]
+    assert [line for line in told(check("set", LOST, cuts)) if "back" in line] == [
+        "2.5 s  the messages of n1 are blocked; n3 is back"
+    ]
+
+
+def test_the_story_opens_the_summary_and_the_report(check, tmp_path):
+    record = check("set", [*LOST, call(1, 20, "add", 8), call(2, 30, "read", None, [7, 8, 9])], [KILL])
+    summary = list(verdict_lines(record, tmp_path))
+    assert summary[1].strip() == "what happened:"
+    assert not any("faults active" in line or "may not be the first" in line for line in summary)
+    page = (tmp_path / "report.html").read_text()
+    assert page.index('id="story"') < page.index('id="history"')
+    assert page_data(tmp_path / "report.html")["wrong"]["end"] < 5
+
+
+def test_beyond_its_bound_the_search_says_that_it_did_not_finish(check, monkeypatch):
+    monkeypatch.setattr(symptom, "MAX_SEARCHED_EVENTS", 4)
+    record = check("set", LOST, [KILL])
+    faults, doubt, *_ = wording.notes(record)
+    assert (record.verdict, "story" in record.facts) == (RunVerdict.FAILED, False)
+    assert faults.startswith("faults active at the violation (3.0 s)")
+    assert doubt.startswith("this violation may not be the first")
+
+
+def test_an_error_in_the_search_leaves_the_verdict_and_a_pass_needs_no_search(check, monkeypatch):
+    monkeypatch.setattr(symptom, "shortest_invalid_prefix", None)
+    assert "notes" not in check("set", [LOST[0], call(2, 3, "read", None, [7])]).facts
+    record = check("set", LOST)
+    assert record.verdict is RunVerdict.FAILED
+    assert record.facts["notes"][0].startswith("internal error")
+
+
+def test_the_smallest_anomaly_comes_first_and_none_breaks_off():
+    long, longer = (Anomaly(f"G{size}", "a line\n" * 200 * size + "end", (None,) * size) for size in (2, 3))
+    finding = Finding("list-append", Verdict(Validity.INVALID, 1, anomalies=(longer, long)), 5)
+    _check, *lines = wording.evidence_lines(finding, a_record())
+    assert lines == [f"G2: {long.text}", "G3: its explanation has 601 lines, and is in report.json"]
+
+
+@pytest.mark.parametrize(
+    ("facts", "has_roles", "verdict", "lines"),
+    [
+        ({}, True, "passed", ["counted in the sequences: leaders deposed: 2"]),
+        ({}, False, "passed", []),
+        ({"reached": {"leaders deposed": 0}}, True, "failed", []),
+        (
+            {"leaders": [{"time": 1, "node": "n1", "term": 0}]},
+            False,
+            "passed",
+            ["counted in the sequences, which guess who leads: leaders deposed: 2"],
+        ),
+    ],
+)
+def test_deposed_leaders_are_counted_only_where_there_are_leaders(facts, has_roles, verdict, lines):
+    record = a_record()
+    record.facts |= {"reached": {"leaders deposed": 2}, **facts}
+    record.samples, record.verdict = record.samples if has_roles else [], RunVerdict(verdict)
+    assert [line for line in wording.notes(record) if "deposed" in line] == lines
+
+
+def test_a_transaction_writes_0_only_once_a_read_has_returned_null():
+    source = Source(Random(0), Mix())
+    before = [source.version(0), source.version(0)]
+    source.has_read_null = True
+    assert [*before, source.version(0), source.version(0), source.version(1)] == [1, 2, 0, 4, 0]
