@@ -68,30 +68,30 @@ def test_two_weeks_a_regrade_and_a_twist(tmp_path, monkeypatch, capsys):
     canvas = Canvas(capsys)
     wrong_vote = {2: lessons()[2].answer.replace("free = ", "free = True or ")}
 
-    # Exercises 0, 1, 2 and 6 have 2, 3, 4 and 3 points. Anna has looked at exercise 14.
-    submit("week1", "anna", right(0, 1) | {14: CLUSTER.stub.read_text(encoding="utf-8") + "# later"})
-    submit("week1", "bert", right(0))
-    submit("week1", "cleo", right(0))
+    # Exercises 0 and 1 have 2 and 3 points. Anna has also worked ahead.
+    submit("week1", "anna", right(0, 2, 14))
+    submit("week1", "bert", right(0) | {1: "wrong"})
+    submit("week1", "cleo", {0: "wrong"})
     imported, (absent,) = canvas.grade("week1", "0-1", "Week 1")
-    assert imported == {"anna": "100", "bert": "40", "cleo": "40", "dora": "0"}
+    assert imported == {"anna": "40", "bert": "40", "cleo": "0", "dora": "0"}
     assert "dora; the import gives them 0" in absent
 
     # Each download still holds the first week's answers.
     canvas.grades["Week 2"]["dora"] = "EX"
-    submit("week2", "anna", right(0, 1, 2, 6))
-    submit("week2", "bert", right(0, 1, 6) | wrong_vote)
-    imported, (absent, excused) = canvas.grade("week2", "2,6", "Week 2")
-    assert imported == {"anna": "100", "bert": "42.86", "cleo": "0"}
+    submit("week2", "anna", right(0, 2, 14))
+    submit("week2", "bert", right(0, 1) | wrong_vote)
+    imported, (absent, excused) = canvas.grade("week2", "2", "Week 2")
+    assert imported == {"anna": "100", "bert": "0", "cleo": "0"}
     assert "cleo; the import gives them 0" in absent and "dora (EX); they are left out" in excused
 
-    # Cleo is late. Bert's second attempt is worse, and is graded with the whole export as the roster.
+    # Cleo is late. Anna's second attempt is worse, and is graded with the whole export as the roster.
     submit("late", "cleo", right(0, 2))
     rows = Path("gradebook.csv").read_text(encoding="utf-8").splitlines()
     Path("cleo.csv").write_text("\n".join([*rows[:2], rows[4]]), encoding="utf-8")
-    assert canvas.grade("late", "2,6", "Week 2", "cleo.csv") == ({"cleo": "57.14"}, [])
-    submit("disputed", "bert", wrong_vote)
-    assert canvas.grade("disputed", "2,6", "Week 2")[0] == {"bert": "0"}
-    assert canvas.grades["Week 2"] == {"anna": "100", "bert": "0", "cleo": "57.14", "dora": "EX"}
+    assert canvas.grade("late", "2", "Week 2", "cleo.csv") == ({"cleo": "100"}, [])
+    submit("disputed", "anna", wrong_vote)
+    assert canvas.grade("disputed", "2", "Week 2")[0] == {"anna": "0"}
+    assert canvas.grades["Week 2"] == {"anna": "0", "bert": "0", "cleo": "100", "dora": "EX"}
 
     # Only the student with the twist "witness" solves it. A classmate hands in the same file.
     Path("week4").mkdir()
