@@ -21,6 +21,12 @@ UNFINISHED = "the run ended first"
 BETWEEN_SIDES = " | "
 """Separates the sides of a cut in a fault's ``detail``, as in ``n1 | n2, n3``. Reports split it there."""
 
+LEADERS_DEPOSED, STALE_NODES_RETURNED = "leaders deposed", "stale nodes returned for an election"
+"""The states that the sequences count, and that presume an elected leader."""
+
+DEAF = "receives nothing"
+"""Ends the detail of a step's cut that deafens the leader. The nodes of the cut before it stay cut off."""
+
 MIN_STEP_SECONDS = 1e-7
 """Smallest difference in seconds between two readings of the run's clock."""
 

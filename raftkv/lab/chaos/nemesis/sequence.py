@@ -18,11 +18,11 @@ from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS
 from raftkv.lab.chaos.clients.traffic import IDLE_SECONDS, Traffic, Work
 from raftkv.lab.chaos.errors import NotApplicable
 from raftkv.lab.chaos.fault_log import FaultLog
-from raftkv.lab.chaos.interface import BETWEEN_SIDES, System
+from raftkv.lab.chaos.interface import BETWEEN_SIDES, DEAF, LEADERS_DEPOSED, STALE_NODES_RETURNED, System
 from raftkv.lab.chaos.nemesis import targets
 from raftkv.lab.chaos.nemesis.catalogue import ELECTION_SECONDS
 from raftkv.lab.chaos.nemesis.processes import Kill
-from raftkv.lab.chaos.nemesis.steps import DEAF, LEADERS_DEPOSED, STALE_NODES_RETURNED, Purpose, Step
+from raftkv.lab.chaos.nemesis.steps import Purpose, Step
 from raftkv.lab.chaos.proxy.link import LinkId
 from raftkv.lab.chaos.record import LeaderChange, StepRecord
 

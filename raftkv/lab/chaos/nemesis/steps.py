@@ -3,12 +3,6 @@
 from collections.abc import Awaitable, Callable
 from enum import Enum
 
-LEADERS_DEPOSED, STALE_NODES_RETURNED = "leaders deposed", "stale nodes returned for an election"
-"""The states that the sequences count, and that presume an elected leader."""
-
-DEAF = "receives nothing"
-"""Ends the detail of a step's cut that deafens the leader. The nodes of the cut before it stay cut off."""
-
 
 class Purpose(Enum):
     """The ``title`` of a step, and what it ``tests``."""

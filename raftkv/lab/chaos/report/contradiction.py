@@ -9,12 +9,13 @@ from functools import partial
 from itertools import pairwise, takewhile
 from typing import NamedTuple
 
+from raftkv.lab.chaos.report.requests import key_name
 from raftkv.lab.checkers.elle.transactions import Cited, TransactionAnomaly, requested_steps
 from raftkv.lab.checkers.formats.records import BANK, COUNTER, SET, Records
 from raftkv.lab.checkers.history import Operation, Outcome, returned
 from raftkv.lab.checkers.linearizability.models import Mutex
 from raftkv.lab.checkers.prefixes import Prefix
-from raftkv.lab.checkers.values import show, show_name
+from raftkv.lab.checkers.values import show
 from raftkv.lab.checkers.verdict import Anomaly, output_of, smallest_first
 from raftkv.text.values import counted
 
@@ -194,9 +195,7 @@ def _of_transactions(
         return Contradiction(told, ", but a read saw its write", cited)
     remarks = [*_impossible_values(wrong, cited, writers), *_missed_writes(wrong, writers, told)]
     if anomaly.name == "lost-update":
-        remarks = [
-            f"two transactions read the same value of {show_name(key)} and changed it" for key in cited
-        ]
+        remarks = [f"two transactions read the same value of {key_name(key)} and changed it" for key in cited]
     elif anomaly.name in ("internal", "future-read"):  # these are about the wrong transaction alone
         remarks = [anomaly.text.splitlines()[-1].replace("T1", "it", 1)]
     return Contradiction(told, f"; {remarks[0]}" if remarks else "", cited)
@@ -216,13 +215,13 @@ def _reads(transaction: Operation) -> Iterator[tuple[Hashable, tuple[Hashable, .
 def _impossible_values(wrong: Operation, cited: Cited, writers: _Writers) -> Iterator[str]:
     for key, elements in _reads(wrong):
         for element in filter(elements.__contains__, cited.get(key, ())):
-            writer, words = writers.get((key, element)), f"{show(element)} to {show_name(key)}"
+            writer, words = writers.get((key, element)), f"{show(element)} to {key_name(key)}"
             if writer is None:
                 yield f"no request had written {words}"
             elif writer.outcome is Outcome.FAIL:
                 yield f"the request to write {words} failed"
             elif elements.count(element) > 1:
-                yield f"{show_name(key)} has {show(element)} more than once"
+                yield f"{key_name(key)} has {show(element)} more than once"
 
 
 def _missed_writes(wrong: Operation, writers: _Writers, told: Sequence[Operation]) -> Iterator[str]:
@@ -231,4 +230,4 @@ def _missed_writes(wrong: Operation, writers: _Writers, told: Sequence[Operation
     for (key, element), writer in reversed(list(writers.items())):
         results = [elements for read_key, elements in reads if read_key == key]
         if writer in told and results and not any(element in elements for elements in results):
-            yield f"it did not see the write of {show(element)} to {show_name(key)}"
+            yield f"it did not see the write of {show(element)} to {key_name(key)}"

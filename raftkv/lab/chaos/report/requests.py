@@ -1,7 +1,6 @@
 """The requests behind a history's operations, and their words in a story."""
 
 from collections.abc import Sequence
-from itertools import groupby
 from math import inf
 from typing import Any
 
@@ -32,6 +31,11 @@ def end_of(request: ClientOperation) -> float:
     return request.returned or request.call
 
 
+def key_name(key: Any) -> str:
+    """Return the name of a transaction's key. A bare number would look like a value."""
+    return show_name(key) if isinstance(key, str) else f"key {show(key)}"
+
+
 class Words:
     """The words for a model's operations. ``key`` names a set or counter. Lists show what is ``cited``."""
 
@@ -60,7 +64,8 @@ class Words:
             forms = {"read": "read key {}", "write": "set key {} to {}", "cas": "change key {} from {} to {}"}
             return forms[operation.name].format(operation.key, *map(as_text, operation.input[2:]))
         if self._model in TRANSACTIONAL:
-            return describe_steps(operation, {}, answered=False)
+            steps = [(verb, key_name(key), value) for verb, key, value in requested_steps(operation)]
+            return describe_steps(steps, {}, answered=False)
         if self._model == Mutex.name:
             return f"{operation.name} lock {show_name(operation.key)}"
         if self._model == BANK:
@@ -77,10 +82,9 @@ class Words:
         if operation.outcome is not Outcome.OK:
             return _without_result(operation, request)
         output = output_of(operation)
-        if self._model in TRANSACTIONAL and any(step[0] == "r" for step in requested_steps(operation)):
-            results = groupby(step for step in output if step[0] == "r")  # a repeated read is told once
-            reads = operation._replace(output=tuple(step for step, _repeats in results))
-            return f"ok, {describe_steps(reads, self._cited, answered=True)}"
+        if self._model in TRANSACTIONAL:
+            reads = [self._result(key, value) for verb, key, value in output if verb == "r"]
+            return ", ".join(["ok", *dict.fromkeys(reads)])  # a repeated result is told once
         if operation.name != "read":
             return "ok"
         if output is None or self._model == COUNTER:
@@ -88,6 +92,10 @@ class Words:
         if self._model == SET:
             return format_list(output, self._cited.get(None, ()))
         return ", ".join(f"{account} has {show(balance)}" for account, balance in output) or "no account"
+
+    def _result(self, key: Any, value: Any) -> str:
+        shown = format_list(value, self._cited.get(key, ())) if isinstance(value, tuple) else show(value)
+        return f"{key_name(key)} is {shown}"
 
 
 def _of_register(operation: Operation, request: ClientOperation) -> str:

@@ -9,8 +9,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS
-from raftkv.lab.chaos.interface import BETWEEN_SIDES, UNFINISHED, FaultRecord
-from raftkv.lab.chaos.nemesis.steps import DEAF
+from raftkv.lab.chaos.interface import BETWEEN_SIDES, DEAF, UNFINISHED, FaultRecord
 from raftkv.lab.chaos.record import LeaderChange, Record, Symptom
 from raftkv.lab.chaos.report.symptom import symptom_of
 from raftkv.text.values import counted, plain

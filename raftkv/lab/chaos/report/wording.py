@@ -3,8 +3,7 @@
 from collections.abc import Iterable, Iterator
 
 from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS, idle_groups
-from raftkv.lab.chaos.interface import UNFINISHED, FaultRecord
-from raftkv.lab.chaos.nemesis.steps import LEADERS_DEPOSED, STALE_NODES_RETURNED
+from raftkv.lab.chaos.interface import LEADERS_DEPOSED, STALE_NODES_RETURNED, UNFINISHED, FaultRecord
 from raftkv.lab.chaos.options import workload_title
 from raftkv.lab.chaos.record import BrokenRule, Record, RunVerdict
 from raftkv.lab.chaos.report.blind_spots import blind_spots

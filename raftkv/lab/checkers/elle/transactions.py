@@ -260,16 +260,16 @@ class Labels:
 def describe_transaction(operation: Operation, cited: Cited) -> str:
     """Format a transaction for a report."""
     answered = operation.outcome is Outcome.OK
-    words = describe_steps(operation, cited, answered=answered)
+    steps: Any = operation.output if answered else requested_steps(operation)
+    words = describe_steps(steps, cited, answered=answered)
     end = f"answered at {operation.returned}" if answered else "never answered"
     if operation.outcome is Outcome.FAIL:
         end = "failed"
     return f"process {operation.process}: {words}; called at {operation.call}, {end}"
 
 
-def describe_steps(operation: Operation, cited: Cited, *, answered: bool) -> str:
+def describe_steps(steps: Iterable[Step], cited: Cited, *, answered: bool) -> str:
     """Format a transaction's steps: as they were requested, or ``answered``, with what the reads returned."""
-    steps: Any = operation.output if answered else requested_steps(operation)
     return ", ".join(_describe_step(step, cited, answered=answered) for step in steps)
 
 

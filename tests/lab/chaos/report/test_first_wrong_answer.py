@@ -99,22 +99,22 @@ STORIES = {
     "list-append: stale": (
         [txn(1, 1, ("append", "x", 1)), txn(2, 2, ("r", "x", [])), txn(3, 9, ("r", "x", [1, 1]))],
         "1.0 s  c1 asks n1 to append 1 to x: ok",
-        "2.0 s  wrong answer: c2 asks n2 to read x: ok, read x []; it did not see the write of 1 to x",
+        "2.0 s  wrong answer: c2 asks n2 to read x: ok, x is []; it did not see the write of 1 to x",
     ),
     "list-append: the writer of a duplicate": (
         [txn(1, 1, ("append", "x", 1), until=3), txn(2, 2, ("r", "x", [1, 1]))],
         "1.0 s  c1 asks n1 to append 1 to x",
-        "2.0 s  wrong answer: c2 asks n2 to read x: ok, read x [1 1]; x has 1 more than once",
+        "2.0 s  wrong answer: c2 asks n2 to read x: ok, x is [1 1]; x has 1 more than once",
         "3.0 s  c1 gets the answer to its txn: ok",
     ),
     "rw-register: a missing key is read as 0": (
-        [txn(1, 1, ("r", "x", 0)), txn(2, 2, ("w", "x", 0))],
-        "1.0 s  wrong answer: c1 asks n1 to read x: ok, read x 0; no request had written 0 to x",
+        [txn(1, 1, ("r", 5, 0)), txn(2, 2, ("w", 5, 0))],
+        "1.0 s  wrong answer: c1 asks n1 to read key 5: ok, key 5 is 0; no request had written 0 to key 5",
     ),
     "rw-register: a failed write is read": (
         [txn(1, 1, ("w", "x", 1), outcome=FAILED), txn(2, 2, ("r", "x", 1))],
         "1.0 s  c1 asks n1 to write 1 to x: failed: timeout",
-        "2.0 s  wrong answer: c2 asks n2 to read x: ok, read x 1; the request to write 1 to x failed",
+        "2.0 s  wrong answer: c2 asks n2 to read x: ok, x is 1; the request to write 1 to x failed",
     ),
 }
 
