@@ -72,13 +72,13 @@ def _tell_first_wrong_answer(directory: RunDirectory, record: Record) -> None:
     """Search the invalid histories for the story, which older releases recorded only for a register."""
     invalid = {one.model for one in record.findings if one.verdict.validity is Validity.INVALID}
     files = {model: file for model, file in directory.histories().items() if model in invalid}
-    if CasRegister.name in invalid or files.keys().isdisjoint(PREFIX_MODELS):
+    if files.keys().isdisjoint(PREFIX_MODELS):
         return
     with noting_errors(record):
         record.histories = {
             model: list(filter(str.strip, read_text(file).split("\n")))
             for model, file in files.items()
-            if model in PREFIX_MODELS
+            if model in (*PREFIX_MODELS, CasRegister.name)
         }
         if lines := story(record):
             record.facts["story"] = lines

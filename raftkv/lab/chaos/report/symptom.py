@@ -37,12 +37,12 @@ RULE_SECONDS, RULE_LEAD_SECONDS = 3.0, 0.5
 
 
 def symptom_of(record: Record) -> Symptom | None:
-    """Return the symptom of a wrong answer or of a stall, or None if the run's failure has none."""
+    """Return the symptom of the earliest wrong answer or of a stall, or None if there is neither."""
     invalid = {one.model: one.verdict for one in record.findings if one.verdict.validity is Validity.INVALID}
-    if CasRegister.name in invalid:
-        return _wrong_answer(record, invalid[CasRegister.name])
     models = [model for model in invalid if model in PREFIX_MODELS and model in record.histories]
     found = [_first_wrong_answer(record, model, MAX_SEARCHED_EVENTS // len(models)) for model in models]
+    if CasRegister.name in invalid:
+        found.append(_wrong_answer(record, invalid[CasRegister.name]))
     if symptoms := [one for one in found if one]:
         return min(symptoms, key=lambda one: one.end)
     if record.stalled_kinds or not invalid.keys().isdisjoint(STALLS):
@@ -157,6 +157,8 @@ def _value_seen(operation: Operation) -> Any:
 def _history(record: Record, key: Any) -> list[Operation]:
     """Return the operations on one register in the order of their calls, with times in seconds."""
     header, *lines = record.histories[CasRegister.name]
-    events = [event for event in map(json.loads, lines) if event["key"] == key]
+    events = [
+        event for event in map(json.loads, lines) if event["process"] != NEMESIS and event["key"] == key
+    ]
     recorded = parse_history("\n".join([header, *map(json.dumps, events)]), CasRegister.name)
     return list(timed(recorded.operations, [event["time"] for event in events]))

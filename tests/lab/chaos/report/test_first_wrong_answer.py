@@ -12,10 +12,11 @@ from raftkv.lab.chaos.recheck import check_again
 from raftkv.lab.chaos.record import RunVerdict
 from raftkv.lab.chaos.report import symptom, wording
 from raftkv.lab.chaos.report.run_dir import write_run_directory
+from raftkv.lab.chaos.report.story import story
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import Finding
-from tests.lab.chaos.records import a_record
+from tests.lab.chaos.records import a_failed_record, a_record
 from tests.lab.chaos.systems.maelstrom.runs import page_data
 
 FAILED, UNKNOWN = Outcome.FAIL, Outcome.UNKNOWN
@@ -180,6 +181,16 @@ def test_the_story_opens_the_summary_and_the_report(check, tmp_path):
     page = (tmp_path / "report.html").read_text()
     assert page.index('id="story"') < page.index('id="history"')
     assert page_data(tmp_path / "report.html")["wrong"]["end"] < 5
+
+
+@pytest.mark.parametrize(("delay", "words"), [(0, "read key r1"), (-1.5, "read set k")])
+def test_of_several_models_the_earliest_wrong_answer_is_told(delay, words):
+    record = a_failed_record()  # its register is wrong at 1.15 s
+    calls = [call(7, 1.6 + delay, "add", 7), call(8, 2 + delay, "read", None, [])]
+    record.operations += [one.for_report("set") for one in calls]
+    record.histories = {**record.histories, "set": history_lines(calls, {"model": "set"})}
+    record.findings.append(Finding("set", Verdict(Validity.INVALID, 1), 2))
+    assert words in next(line for line in story(record) if "wrong answer" in line)
 
 
 def test_beyond_its_bound_the_search_says_that_it_did_not_finish(check, monkeypatch):
