@@ -100,7 +100,7 @@ class BrokenRule(TypedDict):
 
 
 class Symptom(NamedTuple):
-    """What clients saw of a failure: ``events``, each a time and a clause, from ``begin`` to ``end``.
+    """The clients' view of a failure: ``events``, each a time and a clause, from ``begin`` to ``end``.
 
     If a search has found the first wrong answer of a ``model``, ``operations`` are those of the events. The
     wrong answer is the last of each.
@@ -181,4 +181,4 @@ class Record:
     stalled_kinds: Sequence[str] = ()
     """The kinds of request for which a run with ``--node`` gave up waiting, kept for the story."""
     symptom: Symptom | None = None
-    """What the story is about, kept for the report and the diagram."""
+    """The subject of the story, kept for the report and the diagram."""

@@ -20,10 +20,10 @@ from raftkv.lab.checkers.verdict import Anomaly, output_of, smallest_first
 from raftkv.text.values import counted
 
 MAX_WRITES = 3
-"""The additions or transfers that are told of those since the last right read."""
+"""The additions or transfers in a story, of those since the last right read."""
 
 MAX_TRANSACTIONS = 4
-"""The transactions that are told beside the wrong one. The evidence below the story has whole cycles."""
+"""The transactions in a story, beside the wrong one. The evidence below the story has whole cycles."""
 
 Duration = Callable[[Operation], float]
 

@@ -84,7 +84,7 @@ class Words:
         output = output_of(operation)
         if self._model in TRANSACTIONAL:
             reads = [self._result(key, value) for verb, key, value in output if verb == "r"]
-            return ", ".join(["ok", *dict.fromkeys(reads)])  # a repeated result is told once
+            return ", ".join(["ok", *dict.fromkeys(reads)])  # a repeated result is shown once
         if operation.name != "read":
             return "ok"
         if output is None or self._model == COUNTER:

@@ -74,11 +74,10 @@ def story(record: Record) -> list[str]:
     # The leader from before an earlier cut is named too, since it may still believe that it leads.
     first_cut = min([symptom.begin, *(one.begun for one in faults if one.group in ("partition", "pause"))])
     events += _leader_events(record, first_cut, symptom.end)
-    events += [
-        event for fault in faults for event in _fault_events(fault, faults) if event.time <= symptom.end
-    ]
-    lines = list(_abridged(_lines(sorted(events, key=attrgetter("time")))))
-    if others := sorted({one.kind for one in faults if not any(_fault_events(one, faults))}):
+    of_faults = [(fault, list(_fault_events(fault, faults, symptom.end))) for fault in faults]
+    events += [event for _fault, own in of_faults for event in own]
+    lines = list(_abridged(_lines(sorted(events, key=attrgetter("time"))), symptom))
+    if others := sorted({fault.kind for fault, own in of_faults if not own}):
         lines.append(f"other faults in that time: {', '.join(others)}")
     elif not faults:
         lines.append(f"no fault was active from {symptom.begin:.1f} s on{_last_fault(record, symptom)}")
@@ -118,8 +117,8 @@ def _sampled_leaders(record: Record) -> list[LeaderChange]:
     return changes
 
 
-def _fault_events(fault: FaultRecord, faults: Sequence[FaultRecord]) -> Iterator[_Event]:
-    """Yield the start and the end of a fault, unless it only slows the system down."""
+def _fault_events(fault: FaultRecord, faults: Sequence[FaultRecord], end: float) -> Iterator[_Event]:
+    """Yield a fault's start, and its recovery if that is by ``end``, unless it only slows the system."""
     nodes, ending = fault.targets, ""
     if fault.group == "partition":
         yield _Event(fault.begun, _cut_text(fault, faults), _Topic.CUT)
@@ -133,7 +132,9 @@ def _fault_events(fault: FaultRecord, faults: Sequence[FaultRecord]) -> Iterator
             fault.begun, f"{_are(nodes)} restarted in turn, until {fault.ended:.1f} s", _Topic.RESTART
         )
     elif fault.group in ("kill", "torn"):
-        yield _Event(fault.begun, f"{_are(nodes)} killed", _Topic.RESTART)
+        # A restarted node may answer before the harness has seen that all are ready.
+        back = f", and back by {fault.ended:.1f} s" if fault.ended > end and not fault.error else ""
+        yield _Event(fault.begun, f"{_are(nodes)} killed{back}", _Topic.RESTART)
         ending = f"{_are(nodes)} restarted"
     elif fault.group == "members" or fault.kind == "disk-eio":
         yield _Event(fault.begun, f"{fault.kind}: {fault.detail}", _Topic.RESTART)
@@ -142,7 +143,7 @@ def _fault_events(fault: FaultRecord, faults: Sequence[FaultRecord]) -> Iterator
     elif fault.kind in REPEATING_KINDS:
         what = "are delivered again" if fault.kind == "links-duplicating" else "arrive after later ones"
         yield _Event(fault.begun, f"until {fault.ended:.1f} s, some messages {what}", _Topic.LINKS)
-    if ending and fault.error != UNFINISHED:
+    if ending and fault.ended <= end and fault.error != UNFINISHED:
         yield _Event(fault.ended, ending, _Topic.RECOVERY)
 
 
@@ -198,11 +199,13 @@ def _text(line: _Line) -> str:
     return f"{line[0].time:5.1f} s  {'; '.join(event.text for event in line)}"
 
 
-def _abridged(lines: Sequence[_Line]) -> Iterator[str]:
+def _abridged(lines: Sequence[_Line], symptom: Symptom) -> Iterator[str]:
     """Yield the most telling lines, and in place of several others, a count of their events."""
     numbers = range(len(lines))
     requests = [number for number in numbers if _has(lines[number], _Topic.CLIENT)]
     rare = [number for number in numbers if _has(lines[number], _Topic.RESTART, _Topic.REPEAT)]
+    if symptom.model:  # such a story begins early, and a restart before a write cannot have lost it
+        rare.sort(key=lambda number: number < requests[0])
     rare += [number for number in numbers if _has(lines[number], _Topic.LINKS)][:1]
     by_rank = dict.fromkeys([*requests, *rare[:MAX_RARE_LINES], *numbers[-LAST_LINES:], *numbers])
     kept = list(by_rank)[: max(MAX_LINES, len(requests) + MIN_OTHER_LINES)]

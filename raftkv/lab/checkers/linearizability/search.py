@@ -38,7 +38,7 @@ _HASH_BITS = 128
 _CALL, _END = 0, 1
 """The two entries of an operation, in their order at equal times. An end is a return or an expiry."""
 _ANSWERED_LENGTH = 2
-"""What an answered operation adds to the length of an order, by which the dead end to report is chosen.
+"""The length that an answered operation adds to an order. The longest order gives the dead end to report.
 
 An indeterminate one adds nothing: it may never have happened, so it must not put the blame on an answer. It
 adds 1 as the last of an order that the look-ahead ends, since a read may have needed it.

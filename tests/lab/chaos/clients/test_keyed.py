@@ -52,6 +52,14 @@ class ScriptedClient(KeyedClients):
         return finding.verdict.reason
 
 
+@pytest.mark.parametrize(("result", "first_value"), [(0, 1), (None, 0)])
+def test_a_read_of_null_lets_transactions_write_0(result, first_value):
+    client = ScriptedClient([])
+    client.plan = client.plan._replace(generator=MAELSTROM_GENERATORS["txn-rw-register"])
+    client._note(Call(1, "n1", {"type": "txn", "txn": [["r", 0, None]]}, 0.0, 0.1, OK, [["r", 0, result]]))
+    assert client._source.version(0) == first_value
+
+
 @pytest.mark.parametrize(
     ("outcomes", "expected"),
     [

@@ -151,6 +151,7 @@ LOST = [call(1, 2, "add", 7), call(2, 3, "read", None, [])]
     ("fault", "line"),
     [
         (KILL, "1.8 s  n1 is restarted"),
+        (KILL._replace(begun=2.5, ended=3.2), "2.5 s  n1 is killed, and back by 3.2 s"),
         (KILL._replace(kind="restart-rolling", ended=2.5), "1.5 s  n1 is restarted in turn, until 2.5 s"),
         (
             KILL._replace(begun=0.1, ended=0.5),
@@ -160,6 +161,14 @@ LOST = [call(1, 2, "add", 7), call(2, 3, "read", None, [])]
 )
 def test_a_fault_that_has_just_ended_is_told(fault, line, check):
     assert line in [one.strip() for one in check("set", LOST, [fault]).facts["story"]]
+
+
+def test_a_long_story_keeps_the_restart_after_the_write(check):
+    early = [KILL._replace(targets=("n2",), begun=1 + at / 4, ended=1.05 + at / 4) for at in range(3)]
+    pause = KILL._replace(kind="pause-one", group="pause")
+    pauses = [pause._replace(begun=at, ended=at + 0.5) for at in range(3, 19)]
+    faults = [*early, *pauses, KILL._replace(begun=10.7, ended=10.9)]
+    assert "10.7 s  n1 is killed" in told(check("set", [LOST[0], call(2, 20, "read", None, [])], faults))
 
 
 def test_a_node_is_not_back_while_a_deaf_leader_is_added_to_its_cut(check):
