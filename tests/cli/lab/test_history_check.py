@@ -36,8 +36,8 @@ def test_an_invalid_file_names_the_operations_that_could_not_be_placed(capsys: O
     assert run(INVALID, VALID) == 1
     out = capsys.readouterr().out
     assert f"{INVALID}: invalid (86 operations" in out
-    assert "could not be placed:\n    process 9: cas 3 4, called at event 66, never answered\n" in out
-    assert "    process 7: read -> 4, called at event 72, answered at 73\n" in out
+    assert "could not be placed:\n    process 7: read -> 4, called at event 72, answered at 73\n" in out
+    assert "never answered" not in out  # an indeterminate cas at that point needs no place
     assert f"{VALID}: valid" in out
 
 
