@@ -62,18 +62,18 @@ def failing_run() -> tuple[Scenario, Any, dict[str, Any]]:
 
 @pytest.fixture(scope="module")
 def recorded() -> tuple[Result, dict[str, Any], dict[int, Consensus]]:
-    """A run with crashes, snapshot installations and truncations: its result, document and last cores."""
+    """A run with crashes, losses, snapshot installations and truncations: its result, document and cores."""
     cores: dict[int, Consensus] = {}
 
     def make(node_id: int, *arguments: Any, **options: Any) -> Consensus:
         cores[node_id] = Raft(node_id, *arguments, **options)
         return cores[node_id]
 
-    return *record_timeline(light(3), make), cores
+    return *record_timeline(light(18), make), cores
 
 
 def test_recording_a_timeline_does_not_change_the_run(recorded) -> None:
-    assert recorded[0].digest == run_scenario(light(3)).digest
+    assert recorded[0].digest == run_scenario(light(18)).digest
 
 
 def test_two_timelines_of_one_scenario_are_equal(document: dict[str, Any]) -> None:
