@@ -356,7 +356,8 @@ class Snapshotter:
                 await self._write(view.blocks(), lambda block: draft.write(Block(*block)), DUMP_PAUSE_RATIO)
                 await draft.finish()
             except asyncio.CancelledError:
-                await self._store.discard(draft)
+                with suppress(NoSpace):  # it would replace the cancellation, and the task would carry on
+                    await self._store.discard(draft)
                 raise
         except asyncio.CancelledError:
             self.clean_up()  # the file may have been created after this task was cancelled

@@ -191,6 +191,21 @@ def test_rare_situation_passes_and_fails_with_its_bug(monkeypatch, text, bug, ch
     assert play(text).check == check
 
 
+def test_member_with_a_failed_wal_exits_although_its_draft_cannot_be_removed():
+    result = play(
+        script(
+            *puts(3),
+            "at 1.5 transfer n1",
+            "at 2 io-error n2 remove snapshot-draft 0 enospc",
+            "at 2 io-error n2 write segment 0 enospc",
+            "at 2 slow-disk n2 100 for 0.5",
+            "at 2 snapshot n2",
+            "at 2.01 c1 via n1 put k1 w",
+        )
+    )
+    assert result.passed, f"{result.check}: {result.detail}"
+
+
 @pytest.mark.parametrize(
     "bug", one_for_each_check(BUGS, lambda bug: bug[0]), ids=lambda bug: f"{bug[0]}-{bug[3]}"
 )
