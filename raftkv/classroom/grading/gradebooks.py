@@ -14,6 +14,9 @@ SYSTEMS = ("canvas", "moodle")
 FEEDBACK = re.compile(r"feedback|retroalimentaci", re.I)
 """Header of the worksheet's comments. It is left out, so that an import does not change them."""
 
+NO_GRADE = ("", "-")
+"""What the sites export for a student who has no grade yet."""
+
 Table = tuple[list[list[str]], dict[str, list[str | None]]]
 """The header rows, and the cells of each student with None in place of the grade."""
 
@@ -60,26 +63,39 @@ class Gradebook:
         return write_csv([*self._top, *rows])
 
     def _leave_out(self, students: Sequence[Student]) -> None:
-        """Drop the students whose points are not final, and those whose 0 would only wipe a grade."""
-        undecided, kept, zeros = [], [], []
+        """Drop the students whose points are not final, and those whose 0 would only wipe a grade.
+
+        A stub is a submission, so it replaces a number. Only an answer replaces an excusal.
+        """
+        exercises = self._target.exercises
+        undecided, kept, zeros, excused = [], [], [], []
         for student in students:
             old_grade = self._old_grades.get(student.id, "")
-            if any(is_undecided(student, number) for number in self._target.exercises):
+            old_points = 0 if old_grade in NO_GRADE else _number(old_grade)
+            is_excused = old_points is None
+            has_submitted = any(number in student.answers for number in exercises)
+            if any(is_undecided(student, number) for number in exercises):
                 undecided.append(student.id)
                 del self._cells[student.id]
-            elif has_answer(student, self._target.exercises):
-                continue
-            elif old_grade in ("", "-"):
-                zeros.append(student.id)
+            elif has_answer(student, exercises):
+                if is_excused:
+                    excused.append(f"{student.id} ({old_grade})")
+            elif old_grade in NO_GRADE or (has_submitted and not is_excused):
+                zeros.append(f"{student.id} (was {old_grade})" if old_points else student.id)
             else:
                 kept.append(f"{student.id} ({old_grade})")
                 del self._cells[student.id]
-        absent = "no submission with an answer was found for"
+        absent = "no answer to the graded exercises was found for"
         if zeros:
             self.warnings.append(f"{absent}: {', '.join(zeros)}; the import gives them 0")
         if kept:
             self.warnings.append(
                 f"{absent}: {', '.join(kept)}; they are left out of the import, and keep their grades"
+            )
+        if excused:
+            self.warnings.append(
+                "these students have handed in an answer, so the import replaces their excusal or other "
+                f"non-numeric grade: {', '.join(excused)}"
             )
         if undecided:
             names = ", ".join(undecided)
@@ -105,7 +121,11 @@ class Gradebook:
             self._adapt_to_maximum(their_maximum)
         else:
             self._adapt_to_maximum(theirs=None)
-            self.warnings.append(f"the roster has no assignment {title!r}; Canvas may ask which one is meant")
+            if rows[0].layout.columns:  # without a roster there are none
+                self.warnings.append(
+                    f"the roster has no assignment {title!r}, so existing grades were not checked; "
+                    "Canvas may ask which one is meant"
+                )
         top = [
             ["Student", "ID", "SIS User ID", "SIS Login ID", "Section", title],
             [POINTS_POSSIBLE, "", "", "", "", maximum],
@@ -159,6 +179,10 @@ class Gradebook:
                 f"Moodle needs a username, ID number or e-mail address, and {unknown[0]} has none; "
                 f"pass the assignment's grading worksheet or a grade export as --roster{self._keep_twists}"
             )
+        for row in rows:
+            for header, cell in zip(row.layout.header, row.cells, strict=False):
+                if cell not in NO_GRADE and _is_grade_item(header, self._target.title):
+                    self._old_grades.setdefault(row.id, cell)
         top = [["Username", "ID number", "Email address", "Full name", self._target.title]]
         return top, {row.id: [*keys[row.id], row.name, None] for row in rows}
 
@@ -189,6 +213,14 @@ def _is_assignment(header: str, title: str) -> bool:
     return header == title or (with_id is not None and folded(with_id[1]) == folded(title))
 
 
+def _is_grade_item(header: str, title: str) -> bool:
+    """Return whether a column of Moodle has the assignment's grades, as ``Assignment: Raft (Real)`` does."""
+    found = re.fullmatch(r"(?P<item>(?:.+?: )?(?P<name>.+)) \((?P<display>[^()]+)\)", header)
+    if found is None or FEEDBACK.search(found["display"]):
+        return False
+    return folded(title) in map(folded, (header, found["item"], found["name"]))
+
+
 def _login(row: Row) -> str:
     """Return a student's login, or else the directory name if that can be one."""
     directory = row.fields.get("directory", "") if row.fields else row.id
@@ -198,7 +230,7 @@ def _login(row: Row) -> str:
 
 
 def _number(text: str) -> float | None:
-    """Return a maximum as the sites write it, with two decimals in any locale: ``1,000.00``, ``4,50``."""
+    """Return points as the sites write them, with two decimals in any locale: ``1,000.00``, ``4,50``."""
     found = re.fullmatch(r"(\d[\d.,\s]*?)(?:[.,](\d{1,2}))?", text)
     if found is None:
         return None

@@ -1,5 +1,6 @@
 """The students of a class with their answers: a roster joined with the submissions."""
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from hashlib import sha256
@@ -11,7 +12,6 @@ from raftkv.classroom.grading.matching import By, RosterIndex
 from raftkv.classroom.grading.roster_file import Row, read_roster
 from raftkv.classroom.grading.spreadsheet import write_csv
 from raftkv.classroom.grading.submissions import (
-    ARCHIVES,
     Choice,
     Handed,
     Owner,
@@ -24,8 +24,11 @@ from raftkv.classroom.grading.submissions import (
 from raftkv.classroom.grading.uploads import Upload, list_uploads
 from raftkv.errors import ConfigError
 
-WORK = (".py", ".ipynb", *ARCHIVES)
+WORK = (".py", ".ipynb", ".rar", ".7z", ".tar", ".gz", ".tgz")
 """A file with such an ending is reported if it belongs to no student."""
+
+TEMPLATE_FILE = re.compile(r"(.*/)?(README(\.md|\.rst|\.txt)?|ex\d\d_\w+\.md)", re.I)
+"""Path of a file that a kit's template repository has beside the stubs."""
 
 
 class Student(NamedTuple):
@@ -194,12 +197,19 @@ def _unowned(files: Sequence[Handed]) -> Iterator[str]:
 
 def file_warnings(student: Student, exercises: Collection[int]) -> Iterator[str]:
     """Yield a warning for each file of a student that is taken under another name, or may be lost."""
+    stubs = []
     for number in exercises:
         choice = student.answers.get(number, Choice())
         if choice.problem:
             yield f"{student.id}: exercise {number} is not graded: {choice.problem}"
         elif choice.note:
             yield f"{student.id}: {choice.note}"
+        elif choice.is_stub:
+            stubs.append(f"{lessons()[number].name}.py")
+    added = [path for path in student.others if not TEMPLATE_FILE.fullmatch(path)]
+    if stubs and added:
+        lacks = f"only the untouched stub of {' and '.join(stubs)}"
+        yield f"{student.id}: {lacks}; not named after an exercise: {listed(added)}"
     missing = [f"{lessons()[number].name}.py" for number in exercises if number not in student.answers]
     if student.others and (missing or not exercises):
         lacks = f"no {' or '.join(missing)}" if missing else "no answer"

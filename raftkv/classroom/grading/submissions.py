@@ -27,9 +27,6 @@ OWN_FILES = re.compile(
 )
 """Files that ``raftkv learn`` and file managers leave behind."""
 
-ARCHIVES = (".rar", ".7z", ".tar", ".gz", ".tgz")
-"""Endings of archives that are not read, but may hold answers."""
-
 MAX_LISTED = 5
 """Names in one message; the others are counted."""
 
@@ -156,7 +153,7 @@ def choose_answers(files: Sequence[Handed]) -> dict[int, Choice]:
         if answers := [one for one in some if not _is_stub(one.upload.source, lesson)]:
             choices[number] = _choose(f"{lesson.name}.py", answers)
         else:
-            choices[number] = _choose_stub(some[0].upload, files)
+            choices[number] = Choice(some[0].upload.source, is_stub=True)
     return choices
 
 
@@ -170,14 +167,6 @@ def _is_stub(source: str, lesson: Lesson) -> bool:
         return " ".join(text.strip().splitlines()[1:]).split()
 
     return words(source) == words(lesson.stub.read_text(encoding="utf-8"))
-
-
-def _choose_stub(stub: Upload, files: Sequence[Handed]) -> Choice:
-    """Take an untouched stub, with a note if a file that was not read may hold the real answer."""
-    unread = [one for one in files if one.upload.problem or one.name.lower().endswith(ARCHIVES)]
-    paths = list(other_files(unread))
-    note = f"{stub.path} is the untouched stub; the answer may be in what was not read: {listed(paths)}"
-    return Choice(stub.source, note=note if paths else "", is_stub=True)
 
 
 def _choose(expected: str, files: Sequence[Handed]) -> Choice:
@@ -197,11 +186,19 @@ def _choose(expected: str, files: Sequence[Handed]) -> Choice:
         return Choice(problem=f"different files could be {expected}: {listed(_paths(files))}; keep one")
     if chosen.upload.problem:
         return Choice(problem=f"{chosen.upload.path}: {chosen.upload.problem}")
-    has_right_name = any(one.name.rpartition("/")[2] == expected for one in files)
+    has_right_name = any(_given_name(one) == expected for one in files)
     note = "" if has_right_name else f"{chosen.upload.path} is taken as {expected}"
     if differing:
         note = f"{chosen.upload.path} is used; different and not graded: {listed(_paths(differing))}"
     return Choice(chosen.upload.source, note=note)
+
+
+def _given_name(file: Handed) -> str:
+    """Return a file's name without its directory, and without the number that Canvas gives a resubmission."""
+    found = CANVAS.fullmatch(file.upload.parts[-1])
+    if found and found["file"] == file.name:
+        return re.sub(r"-\d+\.py$", ".py", file.name)
+    return file.name.rpartition("/")[2]
 
 
 def _is_in_moodle_folder(file: Handed) -> bool:

@@ -15,6 +15,7 @@ import pytest
 
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading import uploads
+from raftkv.classroom.grading.gradebooks import Gradebook, Target
 from raftkv.classroom.grading.roster import file_warnings, is_undecided, read_class
 from raftkv.classroom.grading.spreadsheet import write_csv
 from raftkv.classroom.site.builder import STUB_COMMANDS
@@ -186,12 +187,22 @@ def test_a_changed_stub_is_an_answer(tmp_path):
     assert answers == {"anna": begun} and "different and not graded: anna/old.zip" in warnings
 
 
-@pytest.mark.parametrize("archive", ["work.tar.gz", "damaged.zip"])
-def test_a_stub_is_reported_only_beside_an_archive_that_was_not_read(archive, tmp_path):
-    files = {f"anna/{VOTE}": STUB, "anna/README.md": "", "anna/scratch.py": ""}
+@pytest.mark.parametrize("other", ["my_answers.py", "work.tar.gz", "damaged.zip"])
+def test_a_stub_is_reported_only_beside_a_file_that_the_template_lacks(other, tmp_path):
+    template = (VOTE, "ex02_vote.md", "README.md", ".github/settings.json")
+    files = {f"anna/{name}": STUB for name in template}
     assert matched(tmp_path, files) == ({"anna": STUB}, "")
-    answers, warnings = matched(tmp_path, files | {f"anna/{archive}": "?"})
-    assert answers == {"anna": STUB} and "untouched stub" in warnings and archive in warnings
+    answers, warnings = matched(tmp_path, files | {f"anna/{other}": "?"})
+    assert answers == {"anna": STUB} and "untouched stub" in warnings
+    assert f"not named after an exercise: anna/{other}" in warnings and ".md" not in warnings
+
+
+@pytest.mark.parametrize(
+    ("name", "is_reported"), [("ex02_vote-1.py", False), ("ex02_vote-12.py", False), ("ex2-1.py", True)]
+)
+def test_the_number_that_canvas_gives_a_resubmission_is_not_reported(name, is_reported, tmp_path):
+    answers, warnings = matched(tmp_path, {f"brownbert_1002_9_{name}": "B"})
+    assert (answers, bool(warnings)) == ({"brownbert_1002": "B"}, is_reported)
 
 
 @pytest.mark.parametrize("kind", ["moodle", "moodle 3", "moodle flat"])
@@ -382,8 +393,8 @@ def test_the_moodle_worksheet_is_filled_in_without_its_comments(graded):
 
 @pytest.mark.parametrize(
     "files",
-    [{}, {"bert/ex00_tape.py": lessons()[0].stub.read_bytes()}, {f"bert/{VOTE}": "B"}],
-    ids=["nothing", "stub", "another week"],
+    [{}, {f"bert/{VOTE}": STUB}, {f"bert/{VOTE}": "B"}],
+    ids=["nothing", "another week's stub", "another week"],
 )
 @pytest.mark.parametrize(
     ("system", "roster", "grade"),
@@ -397,6 +408,60 @@ def test_a_student_without_an_answer_keeps_a_grade(files, system, roster, grade,
     rows, warnings = graded(ANNA | files, roster, "--exercise", "0", "--out", system, "--assignment", "Raft")
     assert POINTS in rows[-1] and "Anna" in str(rows[-1]) and "Bert" not in str(rows)
     assert f"bert ({grade}); they are left out" in warnings and "gives them 0" not in warnings
+
+
+def imported(tmp_path, files, roster, system="canvas", title="Raft"):
+    """Return the last row of an import for exercise 2 in which all have 0 points, and the warnings."""
+    students = read_class(*write(tmp_path, files, roster)).students
+    gradebook = Gradebook(system, students, Target(title, [2], maximum=10))
+    text = gradebook.text({student.id: 0 for student in students})
+    return text.splitlines()[-1], gradebook.warnings
+
+
+NO_ANSWER = "no answer to the graded exercises was found for"
+
+
+@pytest.mark.parametrize(
+    ("source", "old_grade", "is_replaced", "warning"),
+    [
+        (STUB, "7.00", True, f"{NO_ANSWER}: bert (was 7.00); the import gives them 0"),
+        (STUB, "0.00", True, f"{NO_ANSWER}: bert; the import gives them 0"),
+        (STUB, "EX", False, "bert (EX); they are left out"),
+        ("B", "EX", True, "replaces their excusal or other non-numeric grade: bert (EX)"),
+        ("B", "7.00", True, ""),
+        ("B", "-", True, ""),
+    ],
+    ids=lambda value: "stub" if value == STUB else None,
+)
+def test_a_submission_replaces_a_grade(source, old_grade, is_replaced, warning, tmp_path):
+    roster = CANVAS.replace("CS 451,,,", f"CS 451,,{old_grade},")
+    row, warnings = imported(tmp_path, {f"anna/{VOTE}": "A", f"bert/{VOTE}": source}, roster)
+    assert ("bert" in row) == is_replaced
+    assert [warning in line for line in warnings] == ([True] if warning else [])
+
+
+@pytest.mark.parametrize(
+    ("header", "cell", "is_kept"),
+    [
+        ("Assignment: Week 1 (Real)", "7.00", True),
+        ("Aufgabe: week 1 (Punkte)", "7.00", True),
+        ("Week 1 (Real)", "7.00", True),
+        ("Assignment: Week 1 (Real)", "-", False),
+        ("Assignment: Week 10 (Real)", "7.00", False),
+        ("Assignment: Week 1 (Feedback)", "Where is it?", False),
+    ],
+)
+def test_an_absent_student_keeps_a_grade_in_moodles_export(header, cell, is_kept, tmp_path):
+    roster = f"Email address,{header}\nanna@example.edu,-\nbert@example.edu,{cell}\n"
+    row, (warning,) = imported(tmp_path, {f"anna/{VOTE}": "A"}, roster, "moodle", "Week 1")
+    assert ("bert" not in row, "keep their grades" in warning) == (is_kept, is_kept)
+
+
+def test_only_a_roster_is_reported_to_lack_the_assignment(tmp_path):
+    files = {f"mülleranna_1001_8_{VOTE}": "A", f"brownbert_1002_9_{VOTE}": "B"}
+    _, (warning,) = imported(tmp_path, files, CANVAS, title="Other")
+    assert "no assignment 'Other', so existing grades were not checked" in warning
+    assert imported(tmp_path, files, None)[1] == []
 
 
 def test_the_grade_of_another_assignment_does_not_spare_a_student_the_0(graded):
