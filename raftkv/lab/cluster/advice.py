@@ -115,7 +115,7 @@ def for_stopped_member(layout: Layout, member: MemberPlace, listed: Sequence[Lis
     voters = [one for one in layout.members if one.peer_url in voter_urls or not listed]
     survivors = [one for one in voters if layout.has_data(one)]
     if survivors and len(survivors) <= len(voters) // 2:
-        return _for_lost_majority(layout, survivors[0])
+        return _for_lost_majority(layout, survivors)
     steps = [f"restart {one.name}" for one in survivors if not serving_pid(layout, one)]
     return f"replace {names_of(outside)}: {commands([*steps, *_replacing(outside)])}"
 
@@ -136,7 +136,12 @@ def _for_added_member(layout: Layout, member: MemberPlace, listed: Sequence[List
     return f"the cluster is waiting for it, so {old_data}let it join: {command_hint(words)}"
 
 
-def _for_lost_majority(layout: Layout, survivor: MemberPlace) -> str:
+def _for_lost_majority(layout: Layout, survivors: Sequence[MemberPlace]) -> str:
+    survivor = survivors[0]
+    if len(survivors) > 1:  # the advice deletes the data of the others
+        from raftkv.lab.cluster.survivors import most_up_to_date  # imports much of the server
+
+        survivor = most_up_to_date(layout, survivors)
     lost = [member for member in layout.members if layout.has_lost_data(member)]
     others = [member for member in layout.members if member != survivor]
     # A member ignores the flag unless it has run without it since it was forced or restored.

@@ -53,6 +53,19 @@ def test_lost_majority(command):
 
 
 @pytest.mark.e2e
+def test_advice_for_a_lost_majority_keeps_the_survivor_with_the_newest_log(tmp_path):
+    command = Here(tmp_path)
+    try:
+        must(command, "up", "--ports", ports_text(free_ports(8)))
+        must(command, "stop", "n1")
+        must(command, "put", "colour", "red")
+        lose(command, "n3", "n4")
+        assert "make n2 a new cluster" in command("doctor").stdout
+    finally:
+        command.end()
+
+
+@pytest.mark.e2e
 def test_member_that_is_added_but_neither_started_nor_promoted(command):
     lose(command, "n2", "n3")
     command("restart", "n1", "--force-new-cluster")
