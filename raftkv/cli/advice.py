@@ -154,7 +154,9 @@ def options_for_hint(
     if not urls or urls != given:
         would_stray = needs_endpoints and bool(os.environ.get("RAFTKV_ENDPOINTS"))
         options |= _data_option(arguments, also_default=deletes or would_stray)
-    if options and "--user" in flags and (user := (arguments.user or "").partition(":")[0]):
+    # The advice to ``add`` follows a ``remove``, and needs the same login.
+    repeats_login = "--user" in flags and (bool(options) or words[0] == "add")
+    if repeats_login and (user := (arguments.user or "").partition(":")[0]):
         options["--user"] = user
     return options | _tls_options(arguments) if is_client and "--endpoints" in flags else options
 

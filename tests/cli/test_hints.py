@@ -68,6 +68,7 @@ def test_cluster_flags_agree_with_every_parser(parser):
     ("typed", "hints", "expected"),
     [
         ("status", "down; up", "down; up"),
+        ("remove n2 --user root:secret", "add", "add --user root"),
         ("status --data .raftkv", "up", "up"),
         ("get k --endpoints n1 --user a:secret", "lease list", "lease list"),
         ("status --data 'my second'", "up; learn list", "up --data 'my second'; learn list"),
