@@ -150,7 +150,8 @@ class FaultSequence:
         to_minority = partitions.between(self._minority, self._majority)
         self._cut(partitions.deaf(leader, nodes) + to_minority, [leader], f"{leader} {DEAF}")
         await self._let_deliver()
-        self._cut(partitions.mute(leader, nodes), [leader], f"the messages of {leader} are blocked")
+        detail = f"the messages of {leader} to other nodes are blocked"
+        self._cut(partitions.mute(leader, nodes), [leader], detail)
         await self._let_deliver()
         self._cut_off_leader()
         await self._find_leader()

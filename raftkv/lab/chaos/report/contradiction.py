@@ -118,7 +118,7 @@ def _of_set(wrong: Operation, history: Sequence[Operation], named: Sequence[Oper
     if missed:
         element, witness = missed.popitem()
         remark = f", which lacks {show(element)}" + (
-            f" and {counted(len(missed), 'other')}" if missed else ""
+            f" and {counted(len(missed), 'other element')}" if missed else ""
         )
         return Contradiction([adds.get(element, witness), witness], remark, {None: [element]})
     for element, count in Counter(elements).items():
@@ -193,7 +193,10 @@ def _of_transactions(
     told = list(dict.fromkeys([*named, *appenders]))[:MAX_TRANSACTIONS]
     if not _is_ok(wrong):
         return Contradiction(told, ", but a read saw its write", cited)
-    remarks = [*_impossible_values(wrong, cited, writers), *_missed_writes(wrong, writers, told)]
+    remarks = list(_impossible_values(wrong, cited, writers))
+    # In a longer cycle, a missed write is only one step, and a level that ignores real time allows it.
+    if len(anomaly.operations) <= 2 or anomaly.name.endswith(("-realtime", "-process")):
+        remarks += _missed_writes(wrong, writers, told)
     if anomaly.name == "lost-update":
         remarks = [f"two transactions read the same value of {key_name(key)} and changed it" for key in cited]
     elif anomaly.name in ("internal", "future-read"):  # these are about the wrong transaction alone

@@ -172,13 +172,17 @@ def test_a_long_story_keeps_the_restart_after_the_write(check):
 
 
 def test_a_node_is_not_back_while_a_deaf_leader_is_added_to_its_cut(check):
-    details = [("n3", "n3 | n1, n2"), ("n1", "n1 receives nothing"), ("n1", "the messages of n1 are blocked")]
+    details = [
+        ("n3", "n3 | n1, n2"),
+        ("n1", "n1 receives nothing"),
+        ("n1", "the messages of n1 to other nodes are blocked"),
+    ]
     cuts = [
         FaultRecord("partition-step", "partition", (node,), detail, at / 2, at / 2 + 0.5)
         for at, (node, detail) in enumerate(details, 3)
     ]
     assert [line for line in told(check("set", LOST, cuts)) if "back" in line] == [
-        "2.5 s  the messages of n1 are blocked; n3 is back"
+        "2.5 s  the messages of n1 to other nodes are blocked; n3 is back"
     ]
 
 
@@ -252,3 +256,15 @@ def test_a_transaction_writes_0_only_once_a_read_has_returned_null():
     before = [source.version(0), source.version(0)]
     source.has_read_null = True
     assert [*before, source.version(0), source.version(0), source.version(1)] == [1, 2, 0, 4, 0]
+
+
+def test_a_stale_read_is_not_blamed_at_a_level_that_allows_it(check):
+    calls = [
+        txn(1, 1, ("append", "x", 1)),
+        txn(2, 2, ("append", "y", 1)),
+        txn(3, 3, ("r", "x", [1]), ("r", "y", [])),
+        txn(1, 4, ("r", "x", []), ("r", "y", [1])),
+    ]
+    lines = told(check("list-append", calls, consistency="serializable"))
+    assert len(lines) == 4
+    assert lines[-1] == "4.0 s  wrong answer: c1 asks n1 to read x, read y: ok, x is [], y is [1]"

@@ -22,7 +22,7 @@ from raftkv.lab.chaos.systems.maelstrom.history import NodeCall
 from raftkv.lab.chaos.systems.maelstrom.journal import Traced
 from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.protocol import excerpt
-from raftkv.lab.checkers.verdict import Validity
+from raftkv.lab.checkers.verdict import Validity, Verdict
 from raftkv.lab.workloads.record import client_name
 from raftkv.viewer import FORMAT, Document
 
@@ -73,11 +73,7 @@ def diagram(record: Record, network: MessageNetwork, calls: Sequence[NodeCall], 
         nsmallest(MAX_CALLS, calls, key=lambda one: distance(one.sent, one.returned or inf)), key=_SENT
     )
 
-    verdict = finding.verdict
-    explanation = verdict.anomalies[0].text if verdict.anomalies else verdict.reason
-    if symptom and symptom.operations:  # the anomaly may be a later one than the answer that is drawn
-        explanation = "\n".join([symptom.events[-1][1], *story_lines(record)])
-    detail, *context = explanation.splitlines()
+    detail, *context = _explanation(record, finding.verdict).splitlines()
     failure_step = {"t": moment, "lane": lane, "text": detail, "weight": 2}
     annotations, entries = _annotations(network, begin, end, lambda time: distance(time) <= radius)
     steps = [*_states(network, begin, end), *annotations, *_arrivals(traced, lanes, end)]
@@ -108,6 +104,15 @@ def diagram(record: Record, network: MessageNetwork, calls: Sequence[NodeCall], 
         "operations": [_operation(call, lanes) for call in calls],
         "failure": failure,
     }
+
+
+def _explanation(record: Record, verdict: Verdict) -> str:
+    """Return a line on the failure that is drawn, followed by lines of context."""
+    symptom = record.symptom
+    if symptom and symptom.operations:  # the anomaly may be a later one than the answer that is drawn
+        _time, wrong_answer = symptom.events[-1]
+        return "\n".join([wrong_answer, *story_lines(record)])
+    return verdict.anomalies[0].text if verdict.anomalies else verdict.reason
 
 
 class _Selection(NamedTuple):
