@@ -15,7 +15,7 @@ FEEDBACK = re.compile(r"feedback|retroalimentaci", re.I)
 """Header of the worksheet's comments. It is left out, so that an import does not change them."""
 
 NO_GRADE = ("", "-")
-"""What the sites export for a student who has no grade yet."""
+"""The cells that the sites export for a student who has no grade yet."""
 
 Table = tuple[list[list[str]], dict[str, list[str | None]]]
 """The header rows, and the cells of each student with None in place of the grade."""
