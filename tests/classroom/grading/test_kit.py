@@ -104,11 +104,12 @@ def test_the_workflow_puts_each_failures_report_into_the_summary(tmp_path, long)
     succeeds, summary = classroom(tmp_path, flags, files, install=long)
     assert not succeeds and summary.startswith("# 2 of 9 points\n")
     assert "| 0. Read a trace | passed | 2 of 2 |" in summary
-    _, wrong, stub = re.split("^## ", summary, flags=re.M)
+    _, wrong, stub, warnings = re.split("^## ", summary, flags=re.M)
     assert "Expected: grant_vote returns False" in wrong and "votedFor n" in wrong
     assert re.search(r"Look\s+at\s+ex02_vote\.py:\d+", wrong)
     assert "\n    To reproduce it: raftkv learn check 2\n" in wrong
     assert "is not implemented yet" in stub
+    assert "only the untouched stub of ex06_commit.py; not named after an exercise: json.py" in warnings
 
 
 @pytest.mark.slow
