@@ -104,7 +104,7 @@ MUTANTS = (
         edit(WatchStream, "_tick", "watch.quiet and is_due and len(self._queue) < MAX_QUEUED_REPLIES",
              "self._is_up_to_date(watch)"),
         edit(WatchStream, "_tick",
-             "self._respond(self._node.watches.delivered, WatchResponse(watch_id=watch.id))",
+             "self._respond(self._node.watches.progress_of(watch), WatchResponse(watch_id=watch.id))",
              "self._queue.insert(0, WatchResponse(self._header(self._store.revision), watch.id))\n"
              "self._wake()\ncontinue")),
     bug("T5", "watch at a future revision gets earlier events", WATCH_ANOMALIES,

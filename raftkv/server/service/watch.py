@@ -182,6 +182,7 @@ class WatchStream:
         self._waiting: asyncio.Future[None] | None = None
         self._has_space: asyncio.Future[None] | None = None
         self._ticking: asyncio.TimerHandle | None = None
+        self._progress_asked_at = 0  # the store's revision at a progress request that is still unanswered
         self._error: BaseException | None = None
         self._principal = ANONYMOUS
         self._hashed = ""  # the password hash of the principal's user, at the principal's revision
@@ -288,17 +289,28 @@ class WatchStream:
         self._node.watches.held_bytes -= memory_of(watch.bounds)
 
     async def _report_progress(self) -> None:
-        """Send a progress notification for the whole stream, unless one of its watches is not up to date."""
-        watches, revision = self._node.watches, self._store.revision
-        while watches.delivered < revision:
+        """Answer a progress request when the current revision is delivered, and before any later one is."""
+        watches = self._node.watches
+        self._progress_asked_at = self._store.revision
+        while watches.delivered < self._progress_asked_at:
             watches.step()
             await asyncio.sleep(0)
+        if self._progress_asked_at:  # else ``take`` has answered
+            self._answer_progress_request()
+
+    def _answer_progress_request(self) -> None:
+        """Send a progress notification for the whole stream, unless one of its watches is not up to date."""
+        self._progress_asked_at = 0
         if self._are_all_up_to_date():
-            self._respond(watches.delivered, WatchResponse(watch_id=NO_WATCH))
+            self._respond(self._node.watches.delivered, WatchResponse(watch_id=NO_WATCH))
 
     def _are_all_up_to_date(self) -> bool:
+        """Return whether all watches are at the delivered revision. It would set back one that is ahead."""
+        watches = self._node.watches
         active = [watch for watch in self._watches.values() if not watch.is_compacted]
-        return bool(active) and all(map(self._is_up_to_date, active))
+        return bool(active) and all(
+            self._is_up_to_date(watch) and watches.progress_of(watch) == watches.delivered for watch in active
+        )
 
     def _is_up_to_date(self, watch: Watch) -> bool:
         return watch.synced and watch.start_revision <= self._node.watches.delivered + 1
@@ -311,7 +323,7 @@ class WatchStream:
             # A client may choose the id NO_WATCH, but a notification with it covers the whole stream.
             is_due = self._is_up_to_date(watch) and (watch.id != NO_WATCH or self._are_all_up_to_date())
             if watch.quiet and is_due and len(self._queue) < MAX_QUEUED_REPLIES:
-                self._respond(self._node.watches.delivered, WatchResponse(watch_id=watch.id))
+                self._respond(self._node.watches.progress_of(watch), WatchResponse(watch_id=watch.id))
                 # Move it to the back, so that the others go first next time if the queue fills up.
                 self._watches[watch.id] = self._watches.pop(watch.id)
             watch.quiet = True
@@ -343,6 +355,8 @@ class WatchStream:
 
         An empty queue accepts a reply of any size.
         """
+        if 0 < self._progress_asked_at < changes.revision:
+            self._answer_progress_request()
         size = size_of(changes)
         full = len(self._queue) >= MAX_QUEUED_REPLIES or self._queued_bytes + size > self._max_bytes
         if full and self._queue:
@@ -447,7 +461,7 @@ class WatchStream:
         both cases the watch first gets a progress notification.
         """
         sent_up_to = {
-            watch: self._node.watches.delivered
+            watch: self._node.watches.progress_of(watch)
             for watch in self._watches.values()
             if self._is_up_to_date(watch)
         }

@@ -335,6 +335,27 @@ def test_watch_may_have_the_id_of_stream_wide_progress():
     assert result.passed, result.detail
 
 
+def test_progress_does_not_go_back_while_a_revision_is_half_delivered():
+    """The seed makes the stream's timer fire between the two watches' deliveries of one revision."""
+    keys = ["%00", *(f"b{number}" for number in range(18))]
+    puts = " ".join(f"success{{ request_put{{ key={key} }} }}" for key in keys)
+    text = f"""# raftkv scenario 1
+        nodes 1
+        seed 1310614
+        workload api
+        option watch-step 1
+        at 0 c200 via n1 slow 5
+        at 0 c201 via n1 watch range_end=%00
+        at 0.9 hung-disk n1 for 1.1
+        at 0.9 c5 via n1 txn success{{ request_put{{ key=%00 }} }}
+        at 0.9 c201 via n1 watch progress_notify filters=noput watch_id=-1
+        at 1 c3 via n1 txn {puts}
+        at 1 c201 via n1 watch range_end=z
+        heal at 1.5 with n1"""
+    result = run_scenario(parse_scenario(text))
+    assert result.passed, result.detail
+
+
 STALLED = "; ".join([USERS, "watch key=a watch_id=1 as=ann", "stall 2", *["put key=a as=root"] * 20])
 """A watch of ann whose client has stopped reading, so that the member queues its replies."""
 

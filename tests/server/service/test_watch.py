@@ -291,6 +291,43 @@ async def test_progress_follows_the_events_that_it_covers(client: Client, node: 
     assert [(reply.watch_id, reply.header.revision) for reply in replies] == [(0, 2), (-1, 2)]
 
 
+async def test_progress_request_is_answered_before_the_events_of_a_later_write(
+    client: Client, node: FakeNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client.send(create(), create())
+    await client.replies(2)
+    store, step = node.machine.store, node.watches.step
+
+    def write_and_deliver_three_replies() -> None:
+        store.put(PutRequest(b"k"))
+        step(3)
+
+    monkeypatch.setattr(node.watches, "step", write_and_deliver_three_replies)
+    store.put(PutRequest(b"k"))
+    client.send(PROGRESS)
+    replies = await client.replies(4)
+    assert [(one.watch_id, one.header.revision) for one in replies] == [(0, 2), (1, 2), (-1, 2), (0, 3)]
+    assert await client.is_silent()
+
+
+@pytest.mark.parametrize("occasion", ["_tick", "_require_login"])
+async def test_progress_does_not_go_back_for_a_watch_that_caught_up_ahead_of_the_others(
+    client: Client, node: FakeNode, occasion: str
+) -> None:
+    await compact(node, await write(node))
+    client.send(create(b"x", start=3))
+    await client.reply()
+    node.machine.store.put(PutRequest(b"k"))  # no synced watch has been told of this yet
+    client.send(create(start=2, progress_notify=True))
+    assert (await client.replies(2))[1].events[-1].kv.mod_revision == 3
+    (stream,) = node.metrics.watch_streams
+    stream._tick()  # the first tick after an event sends nothing
+    getattr(stream, occasion)()
+    assert [reply.message(node.machine.store) for reply in stream._take_queued()] == [
+        WatchResponse(header(3), 1)
+    ]
+
+
 async def test_a_quiet_watch_gets_periodic_progress_notifications() -> None:
     node = FakeNode(Config(experimental_watch_progress_notify_interval="100ms"))
     client = Client(node)

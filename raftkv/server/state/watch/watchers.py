@@ -56,7 +56,10 @@ class EventBatch:
 
 
 class Watcher(ABC):
-    """A watcher of one range. While it is unsynced, ``next_revision`` is the first revision it lacks."""
+    """A watcher of one range, which needs no event from before ``next_revision``.
+
+    While it is unsynced, that is the first revision it lacks.
+    """
 
     __slots__ = (
         "bounds",
@@ -146,6 +149,13 @@ class Watches:
         if not self._synced:
             return self._state.store.revision
         return self._pending[0][0].revision - 1 if self._pending else self._position[0] - 1
+
+    def progress_of(self, watcher: Watcher) -> int:
+        """Return the revision up to which a synced watcher has received all its events.
+
+        It is ahead of ``delivered`` if it has caught up by itself, or if a slice ended within a revision.
+        """
+        return max(self.delivered, watcher.next_revision - 1)
 
     @property
     def behind(self) -> bool:
@@ -309,7 +319,11 @@ class Watches:
         if not watcher.synced or changes.revision < watcher.next_revision:
             return
         changes = changes.filtered_for(watcher)
-        if changes.versions and not watcher.take(changes):
+        if not changes.versions:
+            return
+        if watcher.take(changes):
+            watcher.next_revision = changes.revision + 1
+        else:
             watcher.next_revision = changes.revision
             self._leave(watcher)
             watcher.fall_behind()

@@ -133,7 +133,7 @@ BUGS = [
     ("needed file", RESTART, SnapshotStore, "prune", "*self.kept)}", "*self.kept[-1:])}"),
     ("peer addresses", JOIN, Applier, "install_snapshot", "self._peers.addresses.learn(", "list("),
     ("watch events", WATCH, Watches, "_deliver", "< watcher.next_revision", "<= watcher.next_revision"),
-    ("watch progress", WATCH, WatchStream, "_tick", "watches.delivered", "watches.delivered + 1"),
+    ("watch progress", WATCH, WatchStream, "_tick", "progress_of(watch)", "progress_of(watch) + 1"),
     ("lease renewal", LEASE, Lessor, "keep_alive", "return granted", "return granted + 1"),
     ("lease renewal", PENDING_CHECKPOINT, Lessor, "_has_checkpoint", " or lease in self._logged", ""),
     ("read round", LEASE, Lessor, "keep_alive", "await self._confirm_leadership()", "self._leader_term()"),

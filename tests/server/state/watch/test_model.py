@@ -145,7 +145,9 @@ class World:
             if received:
                 watcher.needs = max(watcher.needs, received[-1][MOD] + 1)
             if watcher.synced:
-                assert len(received) >= sum(version[MOD] <= delivered for version in expected)
+                progress = self.watches.progress_of(watcher)
+                assert progress >= delivered
+                assert len(received) == sum(version[MOD] <= progress for version in expected)
                 watcher.needs = max(watcher.needs, delivered + 1)
 
     def end(self) -> None:
