@@ -289,7 +289,7 @@ class WatchStream:
         self._node.watches.held_bytes -= memory_of(watch.bounds)
 
     async def _report_progress(self) -> None:
-        """Answer a progress request when the current revision is delivered, and before any later one is."""
+        """Handle a progress request once the current revision is delivered, and before any later event."""
         watches = self._node.watches
         self._progress_asked_at = self._store.revision
         while watches.delivered < self._progress_asked_at:
@@ -299,13 +299,13 @@ class WatchStream:
             self._answer_progress_request()
 
     def _answer_progress_request(self) -> None:
-        """Send a progress notification for the whole stream, unless one of its watches is not up to date."""
+        """Send a progress notification for the whole stream, unless one of its watches is behind or ahead."""
         self._progress_asked_at = 0
-        if self._are_all_up_to_date():
+        if self._are_all_at_delivered():
             self._respond(self._node.watches.delivered, WatchResponse(watch_id=NO_WATCH))
 
-    def _are_all_up_to_date(self) -> bool:
-        """Return whether all watches are at the delivered revision. It would set back one that is ahead."""
+    def _are_all_at_delivered(self) -> bool:
+        """Return whether each watch is exactly at the delivered revision, so one notification fits all."""
         watches = self._node.watches
         active = [watch for watch in self._watches.values() if not watch.is_compacted]
         return bool(active) and all(
@@ -321,7 +321,7 @@ class WatchStream:
         self._ticking = self._loop.call_later(self._interval, self._tick) if notified else None
         for watch in notified:
             # A client may choose the id NO_WATCH, but a notification with it covers the whole stream.
-            is_due = self._is_up_to_date(watch) and (watch.id != NO_WATCH or self._are_all_up_to_date())
+            is_due = self._is_up_to_date(watch) and (watch.id != NO_WATCH or self._are_all_at_delivered())
             if watch.quiet and is_due and len(self._queue) < MAX_QUEUED_REPLIES:
                 self._respond(self._node.watches.progress_of(watch), WatchResponse(watch_id=watch.id))
                 # Move it to the back, so that the others go first next time if the queue fills up.
@@ -353,13 +353,14 @@ class WatchStream:
     def take(self, watch: Watch, changes: EventBatch) -> bool:
         """Queue a reply for a synced watch. Return False if the queue is full.
 
-        An empty queue accepts a reply of any size.
+        An empty queue accepts a reply of any size. A progress request from before these changes is answered
+        first.
         """
+        size, was_empty = size_of(changes), not self._queue
+        full = len(self._queue) >= MAX_QUEUED_REPLIES or self._queued_bytes + size > self._max_bytes
         if 0 < self._progress_asked_at < changes.revision:
             self._answer_progress_request()
-        size = size_of(changes)
-        full = len(self._queue) >= MAX_QUEUED_REPLIES or self._queued_bytes + size > self._max_bytes
-        if full and self._queue:
+        if full and not was_empty:
             self._node.metrics.refuse("max-watch-queue-bytes")
             return False
         self._queue.append((watch, changes))

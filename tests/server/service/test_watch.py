@@ -310,6 +310,28 @@ async def test_progress_request_is_answered_before_the_events_of_a_later_write(
     assert await client.is_silent()
 
 
+async def test_answer_to_a_progress_request_does_not_crowd_out_an_oversized_revision(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    node = FakeNode(Config(max_watch_queue_bytes=2000))
+    client = Client(node)
+    client.send(create())
+    await client.reply()
+    store, step, synced = node.machine.store, node.watches.step, []
+
+    def write_and_deliver() -> None:
+        store.put(PutRequest(b"k", bytes(3000)))
+        step()
+        synced.append(node.watches.synced)
+
+    monkeypatch.setattr(node.watches, "step", write_and_deliver)
+    store.put(PutRequest(b"other"))
+    client.send(PROGRESS)
+    assert [(one.watch_id, one.header.revision) for one in await client.replies(2)] == [(-1, 2), (0, 3)]
+    assert synced == [1], "the watch fell behind"
+    await client.close()
+
+
 @pytest.mark.parametrize("occasion", ["_tick", "_require_login"])
 async def test_progress_does_not_go_back_for_a_watch_that_caught_up_ahead_of_the_others(
     client: Client, node: FakeNode, occasion: str

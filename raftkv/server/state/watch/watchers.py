@@ -56,7 +56,7 @@ class EventBatch:
 
 
 class Watcher(ABC):
-    """A watcher of one range, which needs no event from before ``next_revision``.
+    """A watcher of one range. It needs no event from before ``next_revision``.
 
     While it is unsynced, that is the first revision it lacks.
     """
@@ -153,7 +153,8 @@ class Watches:
     def progress_of(self, watcher: Watcher) -> int:
         """Return the revision up to which a synced watcher has received all its events.
 
-        It is ahead of ``delivered`` if it has caught up by itself, or if a slice ended within a revision.
+        A watcher is ahead of ``delivered`` if it has caught up by itself, if a slice has ended within a
+        revision, or if it starts in the future. In the last case, the result may not exist yet.
         """
         return max(self.delivered, watcher.next_revision - 1)
 
