@@ -46,6 +46,7 @@ class FaultLog:
         except RaftKvError as error:  # under faults, requests to the system are expected to fail
             self.records.append(FaultRecord(kind, group, (), "", begun, clock(), error=str(error)))
             return False
+        begun = getattr(fault, "struck_at", begun)
         self.active.append(entry := FaultRecord(kind, group, targets, detail, begun, begun))
         self.starts[kind] += 1
         await hold(targets)

@@ -248,7 +248,11 @@ Begun = tuple[tuple[str, ...], str]
 
 
 class ChaosFault(Protocol):
-    """One fault, which ``end`` undoes."""
+    """One fault, which ``end`` undoes.
+
+    A fault is dated at the call of ``begin``. If it first waits, say to learn who leads, it sets the
+    attribute ``struck_at`` to the time just before its signal, cut or request.
+    """
 
     async def begin(self, system: Any, random: Random) -> Begun:
         """Inject the fault. Raises ``NotApplicable``."""

@@ -55,6 +55,8 @@ class EndpointFault(ABC):
         self._effects = dict.fromkeys(EFFECTS, 0.0)
         spec, detail = self.generate(random)
         for name in await self._choose(system, random):
+            if not self._counters:  # the fault begins with the first node that accepts it
+                self.struck_at = system.clock()
             try:
                 self._counters[name] = effect_totals(await system.fault_client(name).order(spec))
             except _REQUEST_ERRORS:

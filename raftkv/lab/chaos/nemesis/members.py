@@ -34,6 +34,7 @@ class _Change(ABC):
         if system.claims or not all(state.role in ("leader", "follower") for state in states):
             raise NotApplicable("a membership change needs all nodes to be up")
         claim(system, self._claimed)
+        self.struck_at = system.clock()
         self._task = system.spawn(self._change())
         return (self._old,), self._plan()
 

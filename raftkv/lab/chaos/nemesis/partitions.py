@@ -95,6 +95,7 @@ class Partition:
             raise NotApplicable("a single node cannot be partitioned")
         leader = await system.leader()
         self._system, self._cut = system, self._draw(random, system.nodes, leader)
+        self.struck_at = system.clock()
         self._blocked = Blocked(system, self._cut.links, random, flapping=self._is_flapping)
         system.cut_off.extend(self._cut.targets)
         return self._cut.targets, self._cut.detail + self._blocked.detail

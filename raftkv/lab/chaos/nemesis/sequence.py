@@ -327,8 +327,8 @@ class FaultSequence:
         """Replace the cut. The new one comes first, so that no message slips through in between."""
         end_previous, self._end_cut = self._end_cut, lambda: None
         if links:
-            undo = self._system.block(list(dict.fromkeys(links)))
             entry = self._log.begin(kind, "partition", nodes, detail)
+            undo = self._system.block(list(dict.fromkeys(links)))
             self._end_cut = lambda: self._log.end(entry, undo)
         end_previous()
 

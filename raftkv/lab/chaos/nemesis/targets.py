@@ -103,6 +103,7 @@ class NodeFault(ABC, Generic[S]):
         self._system = system
         self._names = await self._choose(system, random)
         claim(system, self._names)
+        self.struck_at = system.clock()
         try:
             return tuple(self._names), await self._inject(random)
         except RaftKvError:

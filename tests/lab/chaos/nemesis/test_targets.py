@@ -40,7 +40,7 @@ async def first(cluster: Any, random: Random) -> list[str]:
 
 
 def a_cluster() -> Any:
-    return SimpleNamespace(claims=set(), nodes=("n1", "n2"))
+    return SimpleNamespace(claims=set(), nodes=("n1", "n2"), clock=lambda: 0.0)
 
 
 async def test_claimed_node_is_unavailable_until_the_fault_ends() -> None:
