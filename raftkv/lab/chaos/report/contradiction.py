@@ -178,19 +178,22 @@ def _of_bank(wrong: Operation, history: Sequence[Operation], total: int | None) 
 def _of_transactions(
     wrong: Operation, history: Sequence[Operation], named: Sequence[Operation], anomaly: Anomaly
 ) -> Contradiction:
-    """Tell the anomaly's transactions, and those that appended the elements that it is about."""
+    """Tell the anomaly's transactions, and those that wrote the elements that it is about."""
     assert isinstance(anomaly, TransactionAnomaly)
     cited = anomaly.cited
-    writers, appenders = {}, []
+    # A stale read of a register may only fix the order of two writes. The cycle then lacks the missed one.
+    is_in_cycle = any(one.call == wrong.call for one in anomaly.operations)
+    told_verbs = ("append",) if is_in_cycle else ("append", "w")
+    writers, told_writers = {}, []
     for one in [*history, wrong]:
         for verb, key, element in requested_steps(one):
             if verb != "r" and element in cited.get(key, ()):
                 writers[key, element] = one
-                appenders += [one] if verb == "append" and one is not wrong else []
+                told_writers += [one] if verb in told_verbs and one is not wrong else []
     if len(named) > MAX_TRANSACTIONS:  # keep the part of the cycle around the wrong transaction
         at = next((at for at, one in enumerate(anomaly.operations) if one.call == wrong.call), 0)
         named = [named[(at + step) % len(named)] for step in range(-1, MAX_TRANSACTIONS - 1)]
-    told = list(dict.fromkeys([*named, *appenders]))[:MAX_TRANSACTIONS]
+    told = list(dict.fromkeys([*named, *told_writers]))[:MAX_TRANSACTIONS]
     if not _is_ok(wrong):
         return Contradiction(told, ", but a read saw its write", cited)
     remarks = list(_impossible_values(wrong, cited, writers))

@@ -92,6 +92,17 @@ STORIES = {
         "1.0 s  c2 asks n2 to acquire lock k: ok",
         "2.0 s  wrong answer: c3 asks n3 to acquire lock k: ok, but by the other answers it was held",
     ),
+    "mutex: two holders, and an innocent release fails later": (
+        [
+            call(1, 1, "acquire", 1, True),
+            call(1, 1.5, "release", 1, FAILED, until=5),
+            call(2, 2, "acquire", 2, True),
+        ],
+        "1.0 s  c1 asks n1 to acquire lock k: ok",
+        "1.5 s  c1 asks n1 to release lock k",
+        "2.0 s  wrong answer: c2 asks n2 to acquire lock k: ok, but by the other answers it was held",
+        "5.0 s  c1 gets the answer to its release: failed: timeout",
+    ),
     "mutex: a refused acquire took effect": (
         [call(1, 1, "acquire", 1, False), call(1, 2, "release", 1, True)],
         "1.0 s  c1 asks n1 to acquire lock k: refused",
@@ -111,6 +122,18 @@ STORIES = {
     "rw-register: a missing key is read as 0": (
         [txn(1, 1, ("r", 5, 0)), txn(2, 2, ("w", 5, 0))],
         "1.0 s  wrong answer: c1 asks n1 to read key 5: ok, key 5 is 0; no request had written 0 to key 5",
+    ),
+    "rw-register: a stale read after a right one": (
+        [
+            txn(1, 1, ("w", "x", 1)),
+            txn(2, 2, ("w", "x", 2)),
+            txn(4, 3, ("r", "x", 2)),
+            txn(3, 4, ("r", "x", 1)),
+        ],
+        "1.0 s  c1 asks n1 to write 1 to x: ok",
+        "2.0 s  c2 asks n2 to write 2 to x: ok",
+        "3.0 s  c4 asks n4 to read x: ok, x is 2",
+        "4.0 s  wrong answer: c3 asks n3 to read x: ok, x is 1; it did not see the write of 2 to x",
     ),
     "rw-register: a failed write is read": (
         [txn(1, 1, ("w", "x", 1), outcome=FAILED), txn(2, 2, ("r", "x", 1))],
