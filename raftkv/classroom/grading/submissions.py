@@ -171,26 +171,38 @@ def _is_stub(source: str, lesson: Lesson) -> bool:
 
 def _choose(expected: str, files: Sequence[Handed]) -> Choice:
     """Pick the file with the expected name, or any if all are equal. Never guess between different ones."""
+    has_right_name = any(_given_name(one) == expected for one in files)
+    answers = [one for one in files if not (has_right_name and _is_test_or_notes(one, expected))]
     # In a download the expected name may be the older upload: the site renames the newer one.
-    exact = [one for one in files if one.name == expected == one.upload.parts[-1]]
+    exact = [one for one in answers if one.name == expected == one.upload.parts[-1]]
     if exact:
-        exact += filter(_is_in_moodle_folder, files)
+        exact += filter(_is_in_moodle_folder, answers)
     # Files with exactly the expected name win. Only the winners must agree with each other.
-    chosen, *rivals = exact or files
+    chosen, *rivals = exact or answers
 
     def differs(file: Handed) -> bool:
         return (file.upload.source, file.upload.problem) != (chosen.upload.source, chosen.upload.problem)
 
     differing = [file for file in files if differs(file)]
     if any(differs(file) for file in rivals):
-        return Choice(problem=f"different files could be {expected}: {listed(_paths(files))}; keep one")
+        return Choice(problem=f"different files could be {expected}: {listed(_paths(answers))}; keep one")
     if chosen.upload.problem:
         return Choice(problem=f"{chosen.upload.path}: {chosen.upload.problem}")
-    has_right_name = any(_given_name(one) == expected for one in files)
     note = "" if has_right_name else f"{chosen.upload.path} is taken as {expected}"
     if differing:
         note = f"{chosen.upload.path} is used; different and not graded: {listed(_paths(differing))}"
     return Choice(chosen.upload.source, note=note)
+
+
+def _is_test_or_notes(file: Handed, expected: str) -> bool:
+    """Return whether a file only accompanies the answer. ``ex06_commit_v2.py`` may be a newer answer."""
+    name = _given_name(file).lower()
+    _exercise, rest_of_name = split_name(name)
+    words = set(re.findall(r"[^\W\d_]+", rest_of_name))
+    if not words:  # at most the number of a copy
+        return False
+    imports_answer = re.search(rf"\b(from|import) {expected.removesuffix('.py')}\b", file.upload.source)
+    return ".py" not in name or bool(imports_answer or words & {"test", "tests", "notes"})
 
 
 def _given_name(file: Handed) -> str:
