@@ -7,6 +7,7 @@ from typing import NamedTuple
 from raftkv.classroom.grading.roster import Student, has_answer, is_undecided
 from raftkv.classroom.grading.roster_file import POINTS_POSSIBLE, Row, folded
 from raftkv.classroom.grading.spreadsheet import write_csv
+from raftkv.classroom.grading.submissions import listed
 from raftkv.errors import ConfigError
 
 SYSTEMS = ("canvas", "moodle")
@@ -16,6 +17,14 @@ FEEDBACK = re.compile(r"feedback|retroalimentaci", re.I)
 
 NO_GRADE = ("", "-")
 """The cells that the sites export for a student who has no grade yet."""
+
+NUMBER = re.compile(r"(\d[\d.,\s]*?)(?:[.,](?P<decimals>\d+))?")
+"""Points in any locale. Canvas groups digits and has two decimals. Moodle never groups, and has 0 to 5."""
+
+GRADE_COLUMN = re.compile(
+    r"(?P<item>(?:.+?[:\uff1a])?(?P<name>.+?))(?:(?: \(|\uff08)(?P<display>[^()]+)[)\uff09])?"
+)
+"""A header in Moodle's export: ``Assignment: Raft (Real)``. Punctuation and spaces vary by language."""
 
 Table = tuple[list[list[str]], dict[str, list[str | None]]]
 """The header rows, and the cells of each student with None in place of the grade."""
@@ -33,6 +42,21 @@ class Target(NamedTuple):
     scale: bool = False
 
 
+class Column(NamedTuple):
+    """A column of Moodle's export, with the parts of ``GRADE_COLUMN``, and the ``grades`` by student."""
+
+    header: str
+    item: str
+    name: str
+    display: str
+    grades: dict[str, str]
+
+    @property
+    def has_points(self) -> bool:
+        """Whether a grade in it is a number."""
+        return any(map(NUMBER.fullmatch, self.grades.values()))
+
+
 class Gradebook:
     """Writer of one import file. Creating it checks the roster, before any time is spent on grading."""
 
@@ -41,7 +65,7 @@ class Gradebook:
         self.warnings: list[str] = []
         self._factor = 1.0  # converts our points to the assignment's
         self._old_grades: dict[str, str] = {}  # the roster's cell for this assignment, by student
-        self._target, self._system = target, system
+        self._target, self._system, self._students = target, system, students
         # Advice to pass another roster must not make the teacher lose the twists of this one.
         has_twists = any(student.twist for student in students)
         self._keep_twists = "; copy this roster's column twist into it" if has_twists else ""
@@ -58,9 +82,34 @@ class Gradebook:
         """Return the file, with a row for each student who is not left out."""
         rows = []
         for student, cells in self._cells.items():
-            grade = f"{round(points[student] * self._factor, 2):g}"
+            grade = f"{self._grade(points[student]):g}"
             rows.append([grade if cell is None else cell for cell in cells])
         return write_csv([*self._top, *rows])
+
+    def lowering_warnings(self, points: dict[str, int]) -> list[str]:
+        """Return a warning that names the students whose answers earn less than their grade in the roster."""
+        lowered, rounding = [], self._rounding()
+        for student in self._students:
+            old_grade, grade = self._old_grades.get(student.id, ""), self._grade(points[student.id])
+            loss = round((_number(old_grade) or 0) - grade, 5)  # without the error of floating point
+            # Those who are left out, or have no answer, are in the other warnings.
+            if loss > rounding and student.id in self._cells and has_answer(student, self._target.exercises):
+                lowered.append(f"{student.id} (from {old_grade} to {grade:g})")
+        advice = "to keep a grade, delete that student's row from the import"
+        return [f"the import lowers the grades of: {', '.join(lowered)}; {advice}"] if lowered else []
+
+    def _grade(self, points: int) -> float:
+        """Return the grade that the import has for a sum of points."""
+        return round(points * self._factor, 2)
+
+    def _rounding(self) -> float:
+        """Return by how much a grade in the roster can exceed the same grade in the import."""
+        if self._system == "canvas":
+            return 0.005
+        # Moodle may export fewer than our two decimals. A spreadsheet drops zeros, so look at all cells.
+        cells = [*self._old_grades.values(), self._students[0].row.fields.get("maximum", "")]
+        decimals = [len(found["decimals"] or "") for found in map(NUMBER.fullmatch, cells) if found]
+        return 0.5 * 10.0 ** -min(max(decimals, default=0), 2)
 
     def _leave_out(self, students: Sequence[Student]) -> None:
         """Drop the students whose points are not final, and those whose 0 would only wipe a grade.
@@ -116,7 +165,7 @@ class Gradebook:
             (column,) = columns
             title = header[column]
             self._old_grades = {row.id: row.cells[column] for row in rows if column < len(row.cells)}
-            their_maximum = _number(possible[column]) if column < len(possible) else None
+            their_maximum = self._canvas_maximum(possible[column]) if column < len(possible) else None
             maximum = f"{their_maximum:g}" if their_maximum else ""
             self._adapt_to_maximum(their_maximum)
         else:
@@ -141,6 +190,15 @@ class Gradebook:
             ]
             for row in rows
         }
+
+    def _canvas_maximum(self, cell: str) -> float | None:
+        """Return the points in a cell of Canvas' row of maximums, with a warning if they are ambiguous."""
+        # Without Canvas' two decimals, as after a spreadsheet, 1,000 could be one or a thousand.
+        if not re.fullmatch(r"[1-9]\d{0,2}[.,]\d{3}", cell):
+            return _number(cell)
+        digits = re.sub("[.,]", "", cell)
+        self.warnings.append(f"the roster's maximum {cell} is read as {digits}; write it with two decimals")
+        return float(digits)
 
     def _worksheet(self, rows: Sequence[Row]) -> Table:
         """Return the header of Moodle's grading worksheet, and each student's cells with None as the grade.
@@ -179,12 +237,33 @@ class Gradebook:
                 f"Moodle needs a username, ID number or e-mail address, and {unknown[0]} has none; "
                 f"pass the assignment's grading worksheet or a grade export as --roster{self._keep_twists}"
             )
-        for row in rows:
-            for header, cell in zip(row.layout.header, row.cells, strict=False):
-                if cell not in NO_GRADE and _is_grade_item(header, self._target.title):
-                    self._old_grades.setdefault(row.id, cell)
+        self._read_moodle_grades(rows)
         top = [["Username", "ID number", "Email address", "Full name", self._target.title]]
         return top, {row.id: [*keys[row.id], row.name, None] for row in rows}
+
+    def _read_moodle_grades(self, rows: Sequence[Row]) -> None:
+        """Take the old grades from Moodle's export. Warn if it has grades, but no column or several fit."""
+        title, columns = self._target.title, _grade_columns(rows)
+        fitting = [one for one in columns if folded(title) in map(folded, (one.header, one.item, one.name))]
+        # An item may be exported as points, as a percentage and as a letter. Only points can be compared.
+        best: dict[str, str] = {}
+        for column in sorted(fitting, key=lambda one: not one.has_points):
+            best.setdefault(column.item, column.header)
+        chosen = [one for one in fitting if one.header in best.values()]
+        for column in chosen:
+            self._old_grades = column.grades | self._old_grades
+        if len(chosen) > 1 and self._old_grades:
+            self.warnings.append(
+                f"the roster has several columns for {title!r}, so existing grades were not checked "
+                f"reliably: {', '.join(one.header for one in chosen)}; pass the right one as --assignment, "
+                "or export only that one"
+            )
+        elif not chosen and (graded := [one.header for one in columns if one.display and one.grades]):
+            self.warnings.append(
+                f"the roster has no column for {title!r}, so existing grades were not checked and may be "
+                "lowered; unless the assignment is new, pass its column as --assignment; "
+                f"these have grades: {listed(graded)}"
+            )
 
     def _adapt_to_maximum(self, theirs: float | None) -> None:
         """Scale to the assignment's maximum if ``--scale`` was given, or else warn if the maximums differ."""
@@ -213,12 +292,15 @@ def _is_assignment(header: str, title: str) -> bool:
     return header == title or (with_id is not None and folded(with_id[1]) == folded(title))
 
 
-def _is_grade_item(header: str, title: str) -> bool:
-    """Return whether a column of Moodle has the assignment's grades, as ``Assignment: Raft (Real)`` does."""
-    found = re.fullmatch(r"(?P<item>(?:.+?: )?(?P<name>.+)) \((?P<display>[^()]+)\)", header)
-    if found is None or FEEDBACK.search(found["display"]):
-        return False
-    return folded(title) in map(folded, (header, found["item"], found["name"]))
+def _grade_columns(rows: Sequence[Row]) -> list[Column]:
+    """Return the columns of Moodle's export that may be for grades."""
+    columns = []
+    for index, header in enumerate(rows[0].layout.header):
+        if (found := GRADE_COLUMN.fullmatch(header)) and not FEEDBACK.search(found["display"] or ""):
+            cells = {row.id: row.cells[index] for row in rows if index < len(row.cells)}
+            grades = {student: cell for student, cell in cells.items() if cell not in NO_GRADE}
+            columns.append(Column(header, found["item"], found["name"], found["display"] or "", grades))
+    return columns
 
 
 def _login(row: Row) -> str:
@@ -230,8 +312,8 @@ def _login(row: Row) -> str:
 
 
 def _number(text: str) -> float | None:
-    """Return points as the sites write them, with two decimals in any locale: ``1,000.00``, ``4,50``."""
-    found = re.fullmatch(r"(\d[\d.,\s]*?)(?:[.,](\d{1,2}))?", text)
+    """Return points as the sites write them, such as ``1,000.00``, ``4,50`` or ``10.000`` for ten."""
+    found = NUMBER.fullmatch(text)
     if found is None:
         return None
     whole, decimals = found.groups(default="0")

@@ -66,10 +66,11 @@ def run(arguments: argparse.Namespace) -> int:
     grades = _grade_with_progress(students, exercises, arguments)
     warnings += _warn([*stop_warnings(grades), *twist_warnings(grades)])
     texts = {name: write(grades, single=single) for name, write in FORMATS.items()}
-    texts["html"] = html(grades, single=single, warnings=warnings, note=note)
     if gradebook is not None:
         sums = {student.id: sum(one.points for one in own) for student, own in by_student(grades)}
+        warnings += _warn(gradebook.lowering_warnings(sums))
         texts[arguments.out] = gradebook.text(sums)
+    texts["html"] = html(grades, single=single, warnings=warnings, note=note)
     if arguments.into:
         _write_all(Path(arguments.into), texts)
     print(texts[arguments.out], end="")

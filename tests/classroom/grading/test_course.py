@@ -90,7 +90,8 @@ def test_two_weeks_a_regrade_and_a_twist(tmp_path, monkeypatch, capsys):
     Path("cleo.csv").write_text("\n".join([*rows[:2], rows[4]]), encoding="utf-8")
     assert canvas.grade("late", "2", "Week 2", "cleo.csv") == ({"cleo": "100"}, [])
     submit("disputed", "anna", wrong_vote)
-    assert canvas.grade("disputed", "2", "Week 2")[0] == {"anna": "0"}
+    imported, (_kept, lowered) = canvas.grade("disputed", "2", "Week 2")
+    assert imported == {"anna": "0"} and "anna (from 100 to 0)" in lowered
     assert canvas.grades["Week 2"] == {"anna": "0", "bert": "0", "cleo": "100", "dora": "EX"}
 
     # Only the student with the twist "witness" solves it. A classmate hands in the same file.

@@ -223,6 +223,38 @@ def test_a_backup_in_a_moodle_folder_does_not_keep_the_answer_from_being_graded(
     assert answers == {"anna": "A", "bert": "B"} and warnings.count("different and not graded") == 2
 
 
+@pytest.mark.parametrize("kind", ["moodle", "moodle flat", "canvas"])
+@pytest.mark.parametrize(
+    ("name", "source"),
+    [
+        ("test_ex02_vote.py", "assert True"),
+        ("ex02_vote_Test2.py", "assert True"),
+        ("try_ex02_vote.py", "from ex02_vote import *"),
+        ("ex02_vote_notes.txt", "It was hard."),
+        ("ex02_vote Erklärung.txt", "Es war schwer."),
+    ],
+)
+def test_tests_and_notes_do_not_keep_the_answer_from_being_graded(kind, name, source, tmp_path):
+    anna, _bert = DOWNLOADS[kind]
+    answers, warnings = matched(tmp_path, {anna.format(VOTE): "A", anna.format(name): source})
+    assert list(answers.values()) == ["A"] and re.search(f"different and not graded: .*{name}", warnings)
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        (VOTE, "ex02_vote.py.txt"),
+        (VOTE, "ex02_vote (1).txt"),
+        (VOTE, "ex02_vote_latest.py"),
+        ("ex02_vote.txt", "ex02_vote_new.txt"),
+    ],
+)
+def test_a_file_that_may_be_a_newer_answer_leaves_its_student_undecided(names, tmp_path):
+    anna, _bert = DOWNLOADS["moodle"]
+    (student,) = read_class(*write(tmp_path, {anna.format(name): name for name in names})).students
+    assert is_undecided(student, 2)
+
+
 def test_downloads_of_several_assignments_are_joined(tmp_path):
     files = {
         "one.zip": zipped({f"Anna Müller_501_assignsubmission_file/{VOTE}": "A"}),
@@ -410,12 +442,12 @@ def test_a_student_without_an_answer_keeps_a_grade(files, system, roster, grade,
     assert f"bert ({grade}); they are left out" in warnings and "gives them 0" not in warnings
 
 
-def imported(tmp_path, files, roster, system="canvas", title="Raft"):
-    """Return the last row of an import for exercise 2 in which all have 0 points, and the warnings."""
+def imported(tmp_path, files, roster, system="canvas", title="Raft", *, points=0, maximum=10, scale=False):
+    """Return the last row of an import for exercise 2 in which all have the same points, and the warnings."""
     students = read_class(*write(tmp_path, files, roster)).students
-    gradebook = Gradebook(system, students, Target(title, [2], maximum=10))
-    text = gradebook.text({student.id: 0 for student in students})
-    return text.splitlines()[-1], gradebook.warnings
+    gradebook = Gradebook(system, students, Target(title, [2], maximum, scale))
+    sums = {student.id: points for student in students}
+    return gradebook.text(sums).splitlines()[-1], gradebook.warnings + gradebook.lowering_warnings(sums)
 
 
 NO_ANSWER = "no answer to the graded exercises was found for"
@@ -428,7 +460,8 @@ NO_ANSWER = "no answer to the graded exercises was found for"
         (STUB, "0.00", True, f"{NO_ANSWER}: bert; the import gives them 0"),
         (STUB, "EX", False, "bert (EX); they are left out"),
         ("B", "EX", True, "replaces their excusal or other non-numeric grade: bert (EX)"),
-        ("B", "7.00", True, ""),
+        ("B", "7.00", True, "lowers the grades of: bert (from 7.00 to 0)"),
+        ("B", "0.00", True, ""),
         ("B", "-", True, ""),
     ],
     ids=lambda value: "stub" if value == STUB else None,
@@ -447,7 +480,13 @@ def test_a_submission_replaces_a_grade(source, old_grade, is_replaced, warning, 
         ("Aufgabe: week 1 (Punkte)", "7.00", True),
         ("Week 1 (Real)", "7.00", True),
         ("Assignment: Week 1 (Real)", "-", False),
-        ("Assignment: Week 10 (Real)", "7.00", False),
+        ("Assignment: Week 10 (Real)", "-", False),
+        ("Tarea:Week 1 (Real)", "7.00", True),
+        ("Devoir\xa0:\xa0Week 1 (Brut)", "7.00", True),
+        ("作业\uff1aWeek 1\uff08分数\uff09", "7.00", True),
+        ("Assignment: Week 1 (Percentage)", "70.00 %", True),
+        ("Week 1", "7", True),
+        ("Groups", "7", False),
         ("Assignment: Week 1 (Feedback)", "Where is it?", False),
     ],
 )
@@ -455,6 +494,121 @@ def test_an_absent_student_keeps_a_grade_in_moodles_export(header, cell, is_kept
     roster = f"Email address,{header}\nanna@example.edu,-\nbert@example.edu,{cell}\n"
     row, (warning,) = imported(tmp_path, {f"anna/{VOTE}": "A"}, roster, "moodle", "Week 1")
     assert ("bert" not in row, "keep their grades" in warning) == (is_kept, is_kept)
+
+
+BERT = {f"bert/{VOTE}": "B"}
+
+
+def export(columns):
+    """Return Moodle's grade export with Bert's cells, which are given by their headers."""
+    return write_csv([["Email address", *columns], ["bert@example.edu", *columns.values()]])
+
+
+def worksheet(grade, maximum):
+    header = ["Identifier", "Email address", "Grade", "Maximum grade"]
+    return write_csv([header, ["Participant 502", "bert@example.edu", grade, maximum]])
+
+
+@pytest.mark.parametrize("grade", ["7.00", "70.00 %", "B"])
+def test_an_export_with_grades_but_without_the_assignment_is_reported(grade, tmp_path):
+    roster = export({"Quiz: Logs (Real)": "-", "Assignment: Raft 1 (Real)": grade})
+    row, (warning,) = imported(tmp_path, BERT, roster, "moodle")
+    assert row.endswith(",0") and "no column for 'Raft', so existing grades were not checked" in warning
+    assert warning.endswith("these have grades: Assignment: Raft 1 (Real)")
+
+
+@pytest.mark.parametrize("other", ["Quiz: Raft (Real)", "Raft (Real)"])
+def test_several_columns_for_the_assignment_are_named(other, tmp_path):
+    roster = export({other: "9.00", "Assignment: Raft (Real)": "3.00"})
+    _, (warning,) = imported(tmp_path, BERT, roster, "moodle", points=9)
+    assert "several columns for 'Raft'" in warning and f"{other}, Assignment: Raft (Real);" in warning
+    assert imported(tmp_path, BERT, roster, "moodle", "Assignment: Raft", points=3)[1] == []
+
+
+def test_two_assignments_with_one_title_are_reported(tmp_path):
+    roster = "Email address,Assignment: Raft (Real),Assignment: Raft (Real)\nbert@example.edu,0.00,3.00\n"
+    _, (warning,) = imported(tmp_path, BERT, roster, "moodle")
+    assert "several columns" in warning
+
+
+@pytest.mark.parametrize(
+    "columns",
+    [
+        {},
+        {"Course total (Real)": "-", "Last downloaded from this course": "1767225600"},
+        {"Quiz: Raft (Real)": "-", "Assignment: Raft (Real)": "-"},
+        {"Devoir : Raft (Brut)": "-", "Devoir : Raft (Commentaire)": "En retard"},
+    ],
+)
+def test_an_export_without_grades_gives_no_warning(columns, tmp_path):
+    assert imported(tmp_path, BERT, export(columns), "moodle")[1] == []
+
+
+@pytest.mark.parametrize("order", [list, reversed])
+def test_of_an_items_columns_the_points_are_compared(order, tmp_path):
+    cells = {"Real": "7.00", "Percentage": "70.00 %", "Letter": "C-", "Feedback": "9"}
+    roster = export({f"Assignment: Raft ({display})": cells[display] for display in order(cells)})
+    _, (warning,) = imported(tmp_path, BERT, roster, "moodle", points=6)
+    assert "bert (from 7.00 to 6)" in warning
+
+
+@pytest.mark.parametrize(
+    ("grade", "maximum", "is_lowered"),
+    [
+        ("7", "10", False),
+        ("8", "10", True),
+        ("7", "10.00", True),
+        ("6,7", "10,0", False),
+        ("6,8", "10,0", True),
+        ("6.67", "10.00", False),
+        ("6.68", "10.00", True),
+        ("6.672", "10.000", False),
+        ("6,700", "10,000", True),
+        ("6.67000", "10.00000", False),
+        ("1.00000", "10.00000", False),
+    ],
+)
+def test_a_grade_that_differs_only_by_rounding_is_not_called_lowered(grade, maximum, is_lowered, tmp_path):
+    roster = worksheet(grade, maximum)
+    row, warnings = imported(tmp_path, BERT, roster, "moodle", points=2, maximum=3, scale=True)
+    assert ",6.67," in row
+    assert [f"bert (from {grade} to 6.67)" in line for line in warnings] == [True] * is_lowered
+
+
+def test_canvas_does_not_round_to_whole_points(tmp_path):
+    roster = "Student,ID,SIS Login ID,Raft (1)\nPoints Possible,,,10\nBert Brown,1002,bert,7\n"
+    _, (warning,) = imported(tmp_path, BERT, roster, points=2, maximum=3, scale=True)
+    assert "bert (from 7 to 6.67)" in warning
+
+
+def test_an_undecided_student_is_not_called_lowered(tmp_path):
+    files = {f"bert/a/{VOTE}": "1", f"bert/b/{VOTE}": "2"}
+    _, (warning,) = imported(tmp_path, files, worksheet("7.00", "10.00"), "moodle")
+    assert "left out" in warning
+
+
+def test_a_lowered_grade_is_named_on_stderr_and_on_the_page(graded, tmp_path):
+    flags = ["--out", "moodle", "--into", str(tmp_path)]
+    rows, errors = graded({"bert/ex00_tape.py": "wrong"}, worksheet("1.50", POINTS), *flags)
+    assert rows[1][2] == "0"
+    for text in (errors, (tmp_path / "class.html").read_text(encoding="utf-8")):
+        assert text.count("bert (from 1.50 to 0)") == 1
+
+
+@pytest.mark.parametrize(
+    ("maximum", "grade", "is_ambiguous"),
+    [
+        ("1,000.00", "1000", False),
+        ("1.000,00", "1000", False),
+        ("12,5", "12.5", False),
+        ("1,000", "1000", True),
+    ],
+)
+def test_canvas_may_group_the_digits_of_its_maximum(maximum, grade, is_ambiguous, tmp_path):
+    roster = CANVAS.replace("10.00", f'"{maximum}"')
+    row, warnings = imported(tmp_path, BERT | {f"anna/{VOTE}": "A"}, roster, points=10, scale=True)
+    assert row.endswith(f",{grade}")
+    assert [f"{maximum} is read as {grade}" in line for line in warnings] == [True] * is_ambiguous
 
 
 def test_only_a_roster_is_reported_to_lack_the_assignment(tmp_path):
