@@ -2,6 +2,6 @@
 
 from raftkv import _moved
 
-__version__ = "0.9.6"
+__version__ = "0.9.7"
 
 _moved.install()

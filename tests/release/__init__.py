@@ -29,6 +29,7 @@ RELEASES = {
     "0.9.3": "f0b7e255",
     "0.9.4": "ce0aee9f",
     "0.9.5": "36d0744e",
+    "0.9.6": "e1bf2b16",
 }
 """The commit of each released version."""
 

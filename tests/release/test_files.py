@@ -35,6 +35,7 @@ UNCHANGED = {
     "0.9.3": tuple(files.KINDS.keys() - {"local-cluster"}),
     "0.9.4": tuple(files.KINDS.keys() - {"course"}),
     "0.9.5": tuple(files.KINDS),
+    "0.9.6": tuple(files.KINDS),
 }
 """Kinds of files that have the format of the release before. Only ``--long`` reads both."""
 
