@@ -32,8 +32,9 @@ def uncommitted_is_shown(patch: Patch) -> None:
         await handle_ready(self, ready)
 
     def deliver_unless_shown(self: Watches, watcher: Watcher, changes: EventBatch) -> None:
-        if _shown_early(self).get(watcher) != changes.revision:
-            deliver(self, watcher, changes)
+        shown = _shown_early(self).get(watcher)
+        if others := [version for version in changes.versions if version[MOD] != shown]:
+            deliver(self, watcher, EventBatch(others[-1][MOD], others))
 
     def is_up_to_date_unless_ahead(self: WatchStream, watch: Watch) -> bool:
         """Keep a progress notification from going back behind an event that was shown early."""
@@ -108,10 +109,13 @@ MUTANTS = (
              "self._queue.insert(0, WatchResponse(self._header(self._store.revision), watch.id))\n"
              "self._wake()\ncontinue")),
     bug("T5", "watch at a future revision gets earlier events", WATCH_ANOMALIES,
-        edit(Watches, "_deliver", " or changes.revision < watcher.next_revision", "")),
+        edit(Watches, "_deliver", " or changes.revision < watcher.next_revision", ""),
+        edit(Watches, "_deliver", ".starting_at(watcher.next_revision)", "")),
     bug("T7", "no error for a start below the compact revision", WATCH_ANOMALIES,
         edit(Watches, "catch_up", "raise errors.Compacted",
              "watcher.next_revision = store.revision + 1\nreturn self.add(watcher)")),
     bug("T8", "events sent to watchers before they are committed", WATCH_ANOMALIES, uncommitted_is_shown),
+    bug("T9", "watch that refuses a merged reply resumes at its last revision", WATCH_ANOMALIES,
+        edit(Watches, "_deliver", "changes.versions[0][MOD]", "changes.revision")),
 )
 # fmt: on

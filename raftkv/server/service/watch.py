@@ -100,7 +100,7 @@ class Watch(Watcher):
     has been sent an event.
     """
 
-    __slots__ = ("fragment", "has_position", "id", "is_compacted", "notified", "prev_kv", "quiet", "stream")
+    __slots__ = ("fragment", "has_position", "id", "is_compacted", "notified", "quiet", "stream")
 
     def __init__(
         self, stream: "WatchStream", watch_id: int, request: WatchCreateRequest, start_revision: int
@@ -110,10 +110,10 @@ class Watch(Watcher):
             start_revision,
             hides_puts=FilterType.NOPUT in request.filters,
             hides_deletes=FilterType.NODELETE in request.filters,
+            prev_kv=request.prev_kv,
         )
         self.stream = stream
         self.id = watch_id
-        self.prev_kv = request.prev_kv
         self.fragment = request.fragment
         self.notified = request.progress_notify
         self.quiet = True
@@ -289,7 +289,7 @@ class WatchStream:
         self._node.watches.held_bytes -= memory_of(watch.bounds)
 
     async def _report_progress(self) -> None:
-        """Handle a progress request once the current revision is delivered, and before any later event."""
+        """Handle a progress request once the current revision is delivered, and before any later reply."""
         watches = self._node.watches
         self._progress_asked_at = self._store.revision
         while watches.delivered < self._progress_asked_at:
@@ -353,12 +353,12 @@ class WatchStream:
     def take(self, watch: Watch, changes: EventBatch) -> bool:
         """Queue a reply for a synced watch. Return False if the queue is full.
 
-        An empty queue accepts a reply of any size. A progress request from before these changes is answered
-        first.
+        An empty queue accepts a reply of any size. A progress request whose revision has been delivered is
+        answered first.
         """
         size, was_empty = size_of(changes), not self._queue
         full = len(self._queue) >= MAX_QUEUED_REPLIES or self._queued_bytes + size > self._max_bytes
-        if 0 < self._progress_asked_at < changes.revision:
+        if 0 < self._progress_asked_at <= self._node.watches.delivered:
             self._answer_progress_request()
         if full and not was_empty:
             self._node.metrics.refuse("max-watch-queue-bytes")

@@ -73,6 +73,11 @@ def test_workload_catches_its_mutant(name: str) -> None:
     first_failure(name, (QUICK | SLOW)[name])
 
 
+@pytest.mark.slow
+def test_state_tier_merges_replies_often_enough_to_catch_a_bug_there() -> None:
+    assert first_failure("T9", "state").check == "watch events"
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("name", ["W1", "W2"])
 def test_beyond_profile_catches_the_mutant_as_wrong_data(name: str, monkeypatch) -> None:

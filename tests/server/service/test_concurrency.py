@@ -23,6 +23,7 @@ from raftkv.server.config import Config
 from raftkv.server.runtime import scheduler
 from raftkv.server.service import ElectionService, Events, KvService, LeaseService, LockService
 from tests.server.service.fake_node import FakeNode
+from tests.server.service.fleet import add_fleet, deliver, load
 from tests.server.state.requests import read
 
 pytestmark = pytest.mark.quick
@@ -407,3 +408,36 @@ async def test_a_cancelled_campaign_deletes_its_key(services: Services) -> None:
     assert await services.keys(b"E/") == [b"E/1", b"E/2"]
     await cancel(second)
     assert await services.keys(b"E/") == [b"E/1"]
+
+
+# ---------------------------------------------------------------- late delivery
+
+
+async def test_lock_waiter_finds_the_deletion_within_a_merged_reply(node):
+    services, store = Services(node), node.machine.store
+    await services.grant(1, 2)
+    held = await services.lock.lock(LockRequest(b"L", 1))
+    waiter = await waiting(services.lock.lock(LockRequest(b"L", 2)))
+    add_fleet(node)
+    load(node, 10)
+    store.put(PutRequest(held.key, b"v", 1))
+    store.delete_range(DeleteRangeRequest(held.key))
+    store.put(PutRequest(held.key, b"v", 1))
+    deliver(node)
+    async with asyncio.timeout(5):
+        assert (await waiter).key == b"L/2"
+
+
+async def test_observer_gets_every_value_of_a_merged_reply(node):
+    services, values = Services(node), [b"first", b"second", b"third"]
+    await services.grant(1)
+    won = (await services.election.campaign(CampaignRequest(b"E", 1))).leader
+    async with aclosing(services.election.observe(LeaderRequest(b"E"))) as leaders, asyncio.timeout(5):
+        await anext(leaders)
+        first = await waiting(anext(leaders))
+        add_fleet(node)
+        load(node, 10)
+        for value in values:
+            node.machine.store.put(PutRequest(won.key, value, 1))
+        deliver(node)
+        assert [one.kv.value for one in (await first, await anext(leaders), await anext(leaders))] == values

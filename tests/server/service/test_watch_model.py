@@ -179,9 +179,12 @@ def attempt(write: Write, machine: Machine) -> None:
 @pytest.mark.parametrize(
     "seed", [*range(15), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(15, 60))]
 )
+@pytest.mark.parametrize("merges", [False, True])
 async def test_every_watch_receives_every_event_exactly_once(
-    seed: int, monkeypatch: pytest.MonkeyPatch
+    seed: int, merges: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    if merges:
+        monkeypatch.setattr("raftkv.server.state.watch.watchers.MAX_WAITING_REPLIES", 1)
     for name, value in (("MAX_QUEUED_REPLIES", 4), ("CATCH_UP_WATCHES", 2), ("CATCH_UP_CHANGES", 3)):
         monkeypatch.setattr(watch_module, name, value)
     monkeypatch.setattr(unsynced, "MAX_REVISIONS", 4)

@@ -39,7 +39,7 @@ from raftkv.lab.sim.search.patterns.overlays import (
 from raftkv.lab.sim.search.patterns.pairs import draw_state, with_pairs
 from raftkv.lab.sim.search.patterns.slow import Slowness, with_slowness
 from raftkv.lab.sim.search.patterns.timed import DISK_KINDS, SELF_DRAWN, generate_faults
-from raftkv.lab.sim.world.limits import draw_limits
+from raftkv.lab.sim.world.limits import draw_limits, draw_merging
 from raftkv.lab.workloads import NAMES, make
 from raftkv.lab.workloads.kv import SIZES, STYLES, KvWorkload, key_names
 
@@ -184,7 +184,7 @@ def generate_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
         options.pop("streams", None)  # their clients expect that a healthy member accepts a stream
     has_faults = bool(kinds or profile.aim)
     if has_faults:
-        options = _task_options(Random(f"{seed}:tasks"), workload) | options
+        options = _task_options(Random(f"{seed}:tasks"), workload) | draw_merging(seed) | options
     fates_of_unhealed = (OFF,) if profile.damage else OTHERS
     scenario = Scenario(
         nodes=nodes,

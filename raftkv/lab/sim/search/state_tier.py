@@ -10,7 +10,7 @@ from random import Random
 from raftkv.lab.sim.api.generate import API, generate_dense_operations
 from raftkv.lab.sim.scenario import Conditions, DiskSpeed, Fault, Heal, Operation, Scenario
 from raftkv.lab.sim.search.patterns.pairs import short_retention
-from raftkv.lab.sim.world.limits import LIMITS, draw_limits
+from raftkv.lab.sim.world.limits import LIMITS, draw_limits, draw_merging
 
 SECONDS = 7.0
 """Length of the dense part of the safety phase."""
@@ -86,7 +86,7 @@ def generate_state_scenario(seed: int, nodes: int) -> Scenario:
     return Scenario(
         nodes=nodes,
         seed=seed,
-        options=_options(Random(f"{seed}:limits")),
+        options=_options(Random(f"{seed}:limits")) | draw_merging(seed),
         network=Conditions(
             shortest=0.0002,
             longest=0.002,

@@ -20,6 +20,9 @@ from raftkv.server.state import dedup
 SHARES = (0.1, 0.25, 0.25, 0.6)
 """Choices for the fraction of all limits that are small in one seed."""
 
+MERGING_SHARE = 0.5
+"""The fraction of seeds with the options of ``draw_merging``."""
+
 
 class Limit(NamedTuple):
     """A limit, and the small ``values`` that seeds use for it.
@@ -140,6 +143,8 @@ LIMITS = {
     "in-flight-queries": Limit((1, 2), "node.leader_rpc:MAX_IN_FLIGHT_QUERIES"),
     "small-response-items": Limit((1, 2), "api.grpc.calls:SMALL_RESPONSE_ITEMS"),
     "held-list-bytes": Limit((1, 200), "api.grpc.long_responses:MAX_HELD_BYTES"),
+    "watch-waiting-replies": Limit((1, 3), "state.watch.watchers:MAX_WAITING_REPLIES"),
+    "merged-bytes": Limit((500, 2000), "state.watch.merging:MAX_MERGED_BYTES"),
 }
 """The limits by the name of their scenario option. The value 0 keeps the default."""
 
@@ -164,6 +169,15 @@ def draw_limits(random: Random, options: Mapping[str, str]) -> dict[str, str]:
         # With a few small messages per round trip, a follower would never catch up with the clients.
         drawn.pop("in-flight-appends", None)
     return {name: value for name, value in drawn.items() if name not in options}
+
+
+def draw_merging(seed: int) -> dict[str, str]:
+    """Return options that make members merge their replies to watches, for some seeds.
+
+    Delivery takes no virtual time, so it would otherwise hardly ever be late.
+    """
+    is_merging = Random(f"{seed}:merging").random() < MERGING_SHARE
+    return {"late-watches": "true", "watch-waiting-replies": "1"} if is_merging else {}
 
 
 def limits_in(options: Mapping[str, str]) -> dict[str, int]:

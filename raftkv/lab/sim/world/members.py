@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
 from random import Random
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.cores.checked import CheckedCore
@@ -35,6 +35,9 @@ SEGMENT_BYTES = 16 << 10
 SLICE_PAUSE_SECONDS = 0.001
 """Seconds that a tiny slice of a command takes, so that messages, reads and faults arrive in the middle."""
 
+LATE_WATCH_SECONDS = 0.2
+"""Seconds by which late watches lag, so that revisions, compactions and progress requests pile up."""
+
 OPERATOR_SECONDS = 1.0
 """Seconds between two checks of the simulated operator for a NOSPACE alarm."""
 
@@ -47,8 +50,17 @@ NOT_HEALED = "not healed"
 LOG = "data/wal"
 SNAPSHOTS = "data/snap"
 
-SWITCHES = ("tiny-slices", "lockstep")
+SWITCHES = ("tiny-slices", "lockstep", "late-watches")
 """The scenario options in ``Sizes`` that are true or false. The others are in ``limits.LIMITS``."""
+
+
+class _LateEvent(asyncio.Event):
+    """An event that wakes its waiter late."""
+
+    async def wait(self) -> Literal[True]:
+        await super().wait()
+        await asyncio.sleep(LATE_WATCH_SECONDS)
+        return True
 
 
 class Sizes(NamedTuple):
@@ -60,6 +72,8 @@ class Sizes(NamedTuple):
 
     ``lockstep`` starts members at multiples of the heartbeat interval, so that they tick together. Otherwise
     one member is nearly always ahead by more than the message delay, and votes are never split.
+
+    ``late_watches`` delays the delivery of new changes to watchers.
     """
 
     append_entries: int = 0
@@ -68,6 +82,7 @@ class Sizes(NamedTuple):
     tiny_slices: bool = False
     lockstep: bool = False
     segment_bytes: int = SEGMENT_BYTES
+    late_watches: bool = False
 
     @staticmethod
     def of(options: Mapping[str, str]) -> "Sizes":
@@ -80,6 +95,7 @@ class Sizes(NamedTuple):
             tiny_slices=options.get("tiny-slices") == "true",
             lockstep=options.get("lockstep") == "true",
             segment_bytes=limits.get("segment-bytes", SEGMENT_BYTES),
+            late_watches=options.get("late-watches") == "true",
         )
 
     def set_core(self, core: Consensus) -> None:
@@ -92,12 +108,14 @@ class Sizes(NamedTuple):
                 setattr(core, name, value)
 
     def set_node(self, node: Node, restored: Restored) -> None:
-        """Apply the chunk and slice sizes to a node."""
+        """Apply the chunk and slice sizes to a node, and delay its watches."""
         if self.chunk_bytes:
             restored.store.chunk_bytes = self.chunk_bytes
         if self.tiny_slices:
             node.applier.slice_seconds = -1.0  # a slice's time is always used up
             node.applier.slice_keys, node.applier.slice_pause = 1, SLICE_PAUSE_SECONDS
+        if self.late_watches:
+            node.watchers_behind = _LateEvent()
 
 
 CoreFactory = Callable[..., Consensus]

@@ -4,9 +4,10 @@ from collections.abc import Callable, Generator
 
 from raftkv.schema import protobuf
 from raftkv.schema.watch import Event, WatchResponse
-from raftkv.server.api.http.watch_json import MAX_CACHED_BYTES, event_batches
+from raftkv.server.api.http.watch_json import cached_events, event_batches, is_worth_caching
 from raftkv.server.service.watch_replies import FragmentSizes, WatchReply
 from raftkv.server.state.mvcc.store import Store
+from raftkv.server.state.watch.watchers import EventBatch
 
 EVENTS_TAG = protobuf.varint(11 << 3 | protobuf.LENGTH)
 """Tag of ``WatchResponse.events``. It is the last field, so encoded events can be appended to the rest."""
@@ -28,31 +29,34 @@ class WatchMessages:
             changes = reply.changes
             if changes is None:
                 yield [protobuf.encode(reply.response)]
-            elif reply.fragment:
-                yield from self._fragments(reply)
-            elif (events := changes.messages.get(reply.prev_kv)) is not None:
+            elif (events := cached_events(reply, changes.messages, self.limit)) is not None:
                 yield [protobuf.encode(reply.response), events]
+            elif reply.fragment:
+                yield from self._fragments(reply, changes)
             else:
                 pieces: list[bytes] = []
                 for part in event_batches(reply.events(self._store)):
                     if pieces:
                         yield None
                     pieces.append(b"".join(map(_encode, part)))
-                if len(pieces) == 1 and len(pieces[0]) <= MAX_CACHED_BYTES:
+                if len(pieces) == 1 and is_worth_caching(changes, pieces):
                     changes.messages[reply.prev_kv] = pieces[0]
                 yield [protobuf.encode(reply.response), *pieces]
 
-    def _fragments(self, reply: WatchReply) -> Messages:
+    def _fragments(self, reply: WatchReply, changes: EventBatch) -> Messages:
         """Split a response into fragments, all but the last with the ``fragment`` flag set."""
         sizes = FragmentSizes(reply.response, self.limit)
         events: list[bytes] = []
         for part in event_batches(reply.events(self._store)):
+            if events:
+                yield None
             for event in part:
                 if not sizes.fits(event):
                     yield _fragment(reply.response, events, more=True)
                     events = []
                 events.append(_encode(event))
-            yield None
+        if len(events) == len(changes.versions) and is_worth_caching(changes, events):
+            changes.messages[reply.prev_kv] = b"".join(events)
         yield _fragment(reply.response, events, more=False)
 
 

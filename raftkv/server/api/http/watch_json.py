@@ -9,8 +9,11 @@ from raftkv.server.service.watch_replies import FragmentSizes, WatchReply
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.watch.watchers import EventBatch
 
-MAX_CACHED_BYTES = 16 * 1024
-"""Encoded events up to this size are cached for other watchers that receive the same ones."""
+MAX_CACHED_BYTES = 48 * 1024
+"""Encoded events up to this size are cached for other watchers. The JSON of a merged reply fits."""
+
+MAX_HEAD_BYTES = 128
+"""A response without its events takes fewer protobuf bytes than this."""
 
 PIECE_EVENTS = 200
 """Events encoded before yielding to the event loop: about 1 ms."""
@@ -34,10 +37,10 @@ class WatchJson:
         for reply in replies:
             if reply.changes is None:
                 yield b'{"result":%s}\n' % json_encode.encode(reply.response)
-            elif reply.fragment:
-                yield from self._fragments(reply)
-            elif (text := reply.changes.texts.get(reply.prev_kv)) is not None:
+            elif (text := cached_events(reply, reply.changes.texts, self._limit)) is not None:
                 yield b'%s,"events":[%s]}}\n' % (_head(reply.response), text)
+            elif reply.fragment:
+                yield from self._fragments(reply, reply.changes)
             else:
                 yield from self._whole(reply, reply.changes)
 
@@ -45,7 +48,7 @@ class WatchJson:
         parts = event_batches(reply.events(self._store))
         text = _encode(next(parts))
         part = next(parts, None)
-        if part is None and len(text) <= MAX_CACHED_BYTES:
+        if part is None and is_worth_caching(changes, [text]):
             changes.texts[reply.prev_kv] = text
         yield b'%s,"events":[%s' % (_head(reply.response), text)
         while part is not None:
@@ -54,18 +57,34 @@ class WatchJson:
             part = next(parts, None)
         yield b"]}}\n"
 
-    def _fragments(self, reply: WatchReply) -> Iterator[bytes]:
+    def _fragments(self, reply: WatchReply, changes: EventBatch) -> Iterator[bytes]:
         """Split a response into fragments, all but the last with the ``fragment`` flag set."""
         sizes = FragmentSizes(reply.response, self._limit)
         texts: list[bytes] = []
         for part in event_batches(reply.events(self._store)):
+            if texts:
+                yield _YIELD
             for event in part:
                 if not sizes.fits(event):
                     yield _line(reply.response, texts, more=True)
                     texts = []
                 texts.append(json_encode.encode(event))
-            yield _YIELD
+        if len(texts) == len(changes.versions) and is_worth_caching(changes, texts):
+            changes.texts[reply.prev_kv] = b",".join(texts)
         yield _line(reply.response, texts, more=False)
+
+
+def is_worth_caching(changes: EventBatch, encoded: list[bytes]) -> bool:
+    """Return whether to keep the encoded events of a batch for its other watchers."""
+    return changes.is_shared and sum(map(len, encoded)) <= MAX_CACHED_BYTES
+
+
+def cached_events(reply: WatchReply, cache: dict[bool, bytes], limit: int) -> bytes | None:
+    """Return a reply's events as another watcher has encoded them, unless they may need fragments."""
+    events = cache.get(reply.prev_kv)
+    if events is not None and reply.fragment and MAX_HEAD_BYTES + len(events) >= limit:
+        return None
+    return events
 
 
 def event_batches(events: Iterator[Event]) -> Iterator[list[Event]]:

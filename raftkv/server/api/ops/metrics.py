@@ -179,14 +179,19 @@ def lease_and_watch_metrics(node: Node) -> Iterator[Metric]:
     yield gauge(f"{debugging}mvcc_watch_stream_total", "Open watch streams.", len(streams))
     watching = sum(stream.watching for stream in streams)
     yield gauge(f"{debugging}mvcc_watcher_total", "Active watchers.", watching)
-    behind = sum(stream.behind for stream in streams)
+    behind = sum(stream.behind for stream in streams) + node.watches.late
     yield gauge(
         f"{debugging}mvcc_slow_watcher_total",
-        "Unsynced watchers, which are catching up from history.",
+        "Watchers that are catching up from history, or whose member delivers late.",
         behind,
     )
     queued = sum(stream.queued for stream in streams)
-    yield gauge(f"{debugging}mvcc_pending_events_total", "Watch responses waiting to be sent.", queued)
+    undelivered = node.machine.store.revision - node.watches.delivered
+    yield gauge(
+        f"{debugging}mvcc_pending_events_total",
+        "Revisions waiting to be delivered to watchers, plus watch responses waiting to be sent.",
+        undelivered + queued,
+    )
     yield counter(f"{debugging}mvcc_events_total", "Watch events sent.", metrics.events)
 
 

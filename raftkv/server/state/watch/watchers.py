@@ -6,6 +6,9 @@ watcher whose receiver is full becomes *unsynced*, as does one that starts in th
 log by itself (``catch_up``) until it reaches the present. So a slow watcher costs a revision number rather
 than a queue, and delays no other watcher. The terms are etcd's.
 
+The synced watchers share one position. If more replies wait than a step can deliver, delivery is *late* for
+all of them. Each reply then carries several revisions (``merging.py``), and the watchers stay synced.
+
 A store restored from the leader's snapshot has the same history from its compact revision on. Watchers that
 need nothing older continue in it; the others get Compacted.
 """
@@ -14,7 +17,8 @@ from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Iterator
 from itertools import islice
-from typing import Final
+from math import ceil
+from typing import Final, NamedTuple
 
 from raftkv import errors
 from raftkv.server.state.mvcc.bounds import Bounds
@@ -22,28 +26,49 @@ from raftkv.server.state.mvcc.version_table import not_pinned
 from raftkv.server.state.mvcc.versions import KEY, MOD, SUB, VERSION, Version
 from raftkv.server.state.state import State
 from raftkv.server.state.watch.interval_index import IntervalIndex
+from raftkv.server.state.watch.merging import Changes, merge, reply_bytes
 from raftkv.server.state.watch.unsynced import HistoryCursor
 
 WATCH_STEP_SIZE = 1000
 """Changes scanned, and replies delivered, per step: 1 to 2 ms."""
 
+MAX_WAITING_REPLIES = 1000
+"""If the waiting revisions would take more replies than this, delivery is late and merges them."""
+
+MAX_REPLY_COST = 10
+"""A merged reply counts in a step as one reply for each event, up to this many."""
+
 
 class EventBatch:
     """The events of one watch reply: whole revisions, with their changes in order.
 
-    ``revision`` goes into the reply's header: the revision of the changes for a synced watcher, the store's
-    current one for an unsynced watcher. All watchers of a range share one batch, so the API layer caches its
-    encodings in ``texts`` (JSON) and ``messages`` (protobuf).
+    ``revision`` goes into the reply's header: the last revision of the changes for a synced watcher, the
+    store's current one for an unsynced watcher. All watchers of a range get the same batch. If it
+    ``is_shared`` by several, the API layer caches its encodings in ``texts`` (JSON) and ``messages``
+    (protobuf).
     """
 
-    __slots__ = ("_filtered", "messages", "revision", "texts", "versions")
+    __slots__ = ("_filtered", "is_shared", "messages", "revision", "texts", "versions")
 
-    def __init__(self, revision: int, versions: list[Version]) -> None:
+    def __init__(self, revision: int, versions: list[Version], *, is_shared: bool = False) -> None:
         self.revision = revision
         self.versions = versions
+        self.is_shared = is_shared
         self.texts: dict[bool, bytes] = {}
         self.messages: dict[bool, bytes] = {}
         self._filtered: dict[tuple[bool, bool], EventBatch] = {}
+
+    @property
+    def cost(self) -> int:
+        """What sending this to one watcher takes from the budget of a step."""
+        is_merged = self.versions[0][MOD] < self.versions[-1][MOD]
+        return min(len(self.versions), MAX_REPLY_COST) if is_merged else 1
+
+    def starting_at(self, revision: int) -> "EventBatch":
+        """Return the changes from ``revision`` on, for a watcher that may start within this batch."""
+        if revision <= self.versions[0][MOD]:
+            return self
+        return EventBatch(self.revision, [version for version in self.versions if version[MOD] >= revision])
 
     def filtered_for(self, watcher: "Watcher") -> "EventBatch":
         """Apply a watcher's filters. Watchers with the same filters share the result."""
@@ -51,14 +76,16 @@ class EventBatch:
         if not any(wanted):
             return self
         if wanted not in self._filtered:
-            self._filtered[wanted] = EventBatch(self.revision, watcher.select(self.versions))
+            versions = watcher.select(self.versions)
+            self._filtered[wanted] = EventBatch(self.revision, versions, is_shared=self.is_shared)
         return self._filtered[wanted]
 
 
 class Watcher(ABC):
     """A watcher of one range. It needs no event from before ``next_revision``.
 
-    While it is unsynced, that is the first revision it lacks.
+    While it is unsynced, that is the first revision it lacks. With ``prev_kv``, its events include the
+    previous values.
     """
 
     __slots__ = (
@@ -67,24 +94,32 @@ class Watcher(ABC):
         "hides_deletes",
         "hides_puts",
         "next_revision",
+        "prev_kv",
         "start_revision",
         "synced",
     )
 
     def __init__(
-        self, bounds: Bounds, start_revision: int, *, hides_puts: bool = False, hides_deletes: bool = False
+        self,
+        bounds: Bounds,
+        start_revision: int,
+        *,
+        hides_puts: bool = False,
+        hides_deletes: bool = False,
+        prev_kv: bool = False,
     ) -> None:
         self.bounds = bounds
         self.start_revision = start_revision
         self.next_revision = start_revision
         self.hides_puts = hides_puts
         self.hides_deletes = hides_deletes
+        self.prev_kv = prev_kv
         self.synced = False
         self.cursor: HistoryCursor | None = None
 
     @abstractmethod
     def take(self, changes: EventBatch) -> bool:
-        """Accept a revision while synced, or return False if the receiver is full."""
+        """Accept one or more revisions while synced, or return False if the receiver is full."""
 
     @abstractmethod
     def fall_behind(self) -> None:
@@ -100,13 +135,28 @@ class Watcher(ABC):
 
 
 class _Group:
-    """The synced watchers of one range, and that range's changes in the revision being scanned."""
+    """The synced watchers of one range, and how many of them want previous values."""
 
-    __slots__ = ("gathered", "watchers")
+    __slots__ = ("prev_kv_watchers", "watchers")
 
     def __init__(self) -> None:
         self.watchers: dict[Watcher, None] = {}
-        self.gathered: list[Version] = []
+        self.prev_kv_watchers = 0
+
+    def recipients(self) -> Iterator[Watcher]:
+        """Yield the watchers that the group has when the first is requested. The group may then change."""
+        yield from list(self.watchers)
+
+
+class _Delivery(NamedTuple):
+    """A batch, and the watchers that have yet to receive it.
+
+    ``first_revision`` begins the revisions that were merged for all ranges; this range's may begin later.
+    """
+
+    first_revision: int
+    changes: EventBatch
+    watchers: Iterator[Watcher]
 
 
 _NO_GROUPS: Final[list[_Group]] = []
@@ -134,8 +184,9 @@ class Watches:
         self._ranges: IntervalIndex[_Group] = IntervalIndex()
         self._seen = self._store.revision
         self._position = (self._seen + 1, 0)
-        self._touched: list[_Group] = []
-        self._pending: deque[tuple[EventBatch, Iterator[Watcher]]] = deque()
+        self._gathered: Changes[_Group] = {}  # of the revision that is being scanned
+        self._pending: deque[_Delivery] = deque()
+        self._is_late = False
         self._unpin: Callable[[], None] = not_pinned
 
     @property
@@ -144,17 +195,22 @@ class Watches:
         return self._synced
 
     @property
+    def late(self) -> int:
+        """The number of synced watchers while delivery is late, and otherwise 0."""
+        return self._synced if self._is_late else 0
+
+    @property
     def delivered(self) -> int:
         """The revision up to which every synced watcher has received all its events."""
         if not self._synced:
             return self._state.store.revision
-        return self._pending[0][0].revision - 1 if self._pending else self._position[0] - 1
+        return self._pending[0].first_revision - 1 if self._pending else self._position[0] - 1
 
     def progress_of(self, watcher: Watcher) -> int:
         """Return the revision up to which a synced watcher has received all its events.
 
-        A watcher is ahead of ``delivered`` if it has caught up by itself, if a slice has ended within a
-        revision, or if it starts in the future. In the last case, the result may not exist yet.
+        A watcher is ahead of ``delivered`` if it has caught up by itself, if it has received a reply that
+        others still wait for, or if it starts in the future. In the last case, the result may not exist yet.
         """
         return max(self.delivered, watcher.next_revision - 1)
 
@@ -209,7 +265,9 @@ class Watches:
     def _join(self, watcher: Watcher) -> None:
         watcher.synced = True
         self._synced += 1
-        self._group(watcher.bounds).watchers[watcher] = None
+        group = self._group(watcher.bounds)
+        group.watchers[watcher] = None
+        group.prev_kv_watchers += watcher.prev_kv
         if self._synced == 1:
             self._pin()
 
@@ -227,6 +285,7 @@ class Watches:
         self._synced -= 1
         group = self._group(watcher.bounds)
         del group.watchers[watcher]
+        group.prev_kv_watchers -= watcher.prev_kv
         if group.watchers:
             return
         if single_key(watcher.bounds):
@@ -241,7 +300,8 @@ class Watches:
     def _begin_at(self, revision: int) -> None:
         """Skip delivery up to ``revision``. Valid only while no watcher is synced."""
         self._pending.clear()
-        self._forget_gathered()
+        self._gathered.clear()
+        self._is_late = False
         self._seen = revision
         self._position = (revision + 1, 0)
 
@@ -253,79 +313,93 @@ class Watches:
         A slice scans about ``budget`` changes or delivers that many replies.
         """
         self._follow()
-        budget = self._deliver_pending(budget)
-        if budget > 0 and self._synced:
-            self._scan(budget)
-            self._deliver_pending(budget)
+        unused = self._deliver_pending(budget)
+        if unused > 0 and self._synced:
+            self._queue(self._scan(budget))
+            self._deliver_pending(unused)
+        if not self.behind:
+            self._is_late = False
         return self.behind
 
-    def _scan(self, budget: int) -> None:
-        """Scan new changes until ``budget`` replies are pending."""
+    def _scan(self, budget: int) -> list[Changes[_Group]]:
+        """Return the next whole revisions that touch a watched range.
+
+        It reads at most ``budget`` changes, and stops earlier if they touch that many ranges.
+        """
         store = self._store
         batch = store.table.changes.read(self._position, store.revision, budget)
+        revisions = []
         remaining = budget
         for version in batch:
             if version[MOD] != self._seen:
-                remaining -= self._close_revision()
+                remaining -= len(self._gathered)
+                revisions.append(self._take_gathered())
                 if remaining <= 0:
                     self._position = (version[MOD], 0)
                     break
                 self._seen = version[MOD]
             for group in self._groups_at(version[KEY]):
-                if not group.gathered:
-                    self._touched.append(group)
-                group.gathered.append(version)
+                self._gathered.setdefault(group, []).append(version)
         else:
             if len(batch) == budget:
                 # the rest of this revision may follow
                 self._position = (batch[-1][MOD], batch[-1][SUB] + 1)
             else:
-                self._close_revision()
+                revisions.append(self._take_gathered())
                 self._seen = store.revision
                 self._position = (self._seen + 1, 0)
         self._pin()
+        return [revision for revision in revisions if revision]
 
     def _groups_at(self, key: bytes) -> list[_Group]:
         groups = self._ranges.containing(key) if self._ranges else _NO_GROUPS
         group = self._keys.get(key)
         return groups if group is None else [*groups, group]
 
-    def _close_revision(self) -> int:
-        """Queue the changes gathered for this revision, and return the number of recipients."""
-        replies = 0
-        for group in self._touched:
-            changes = EventBatch(self._seen, group.gathered)
-            group.gathered = []
-            replies += len(group.watchers)
-            self._pending.append((changes, iter(list(group.watchers))))
-        self._touched.clear()
-        return replies
+    def _take_gathered(self) -> Changes[_Group]:
+        gathered, self._gathered = self._gathered, {}
+        return gathered
+
+    def _queue(self, revisions: list[Changes[_Group]]) -> None:
+        """Queue the replies of scanned revisions: one for each revision and range, or fewer if late."""
+        unscanned = self._store.revision - self._seen
+        replies = sum(len(group.watchers) for revision in revisions for group in revision)
+        self._is_late = len(revisions) + unscanned > 1 and replies + unscanned > MAX_WAITING_REPLIES
+        for changes in merge(revisions, self._reply_bytes) if self._is_late else revisions:
+            first_revision = min(versions[0][MOD] for versions in changes.values())
+            for group, versions in changes.items():
+                batch = EventBatch(versions[-1][MOD], versions, is_shared=len(group.watchers) > 1)
+                self._pending.append(_Delivery(first_revision, batch, group.recipients()))
+
+    def _reply_bytes(self, group: _Group, versions: list[Version]) -> int:
+        return reply_bytes(self._store, versions, prev_kv=group.prev_kv_watchers > 0)
 
     def _deliver_pending(self, budget: int) -> int:
-        """Deliver up to ``budget`` pending replies, and return the unused budget."""
+        """Deliver pending replies that cost about ``budget``, and return the unused budget."""
         while self._pending and budget > 0:
-            changes, watchers = self._pending[0]
-            some = list(islice(watchers, budget))
+            _, changes, watchers = self._pending[0]
+            cost = changes.cost
+            count = ceil(budget / cost)
+            some = list(islice(watchers, count))
             for watcher in some:
                 self._deliver(watcher, changes)
-            if len(some) < budget and self._pending:
+            if len(some) < count and self._pending:
                 self._pending.popleft()
-            budget -= (
-                len(some) + len(changes.versions) // WATCH_STEP_SIZE
-            )  # a huge revision is slow to filter
+            budget -= len(some) * cost
+            budget -= len(changes.versions) // WATCH_STEP_SIZE  # a huge revision is slow to filter
         return budget
 
     def _deliver(self, watcher: Watcher, changes: EventBatch) -> None:
-        # A watcher that joined or rejoined later has caught up on this revision or does not want it.
+        # A watcher that joined or rejoined later has caught up on these revisions or does not want them.
         if not watcher.synced or changes.revision < watcher.next_revision:
             return
-        changes = changes.filtered_for(watcher)
+        changes = changes.starting_at(watcher.next_revision).filtered_for(watcher)
         if not changes.versions:
             return
         if watcher.take(changes):
             watcher.next_revision = changes.revision + 1
         else:
-            watcher.next_revision = changes.revision
+            watcher.next_revision = changes.versions[0][MOD]
             self._leave(watcher)
             watcher.fall_behind()
 
@@ -335,17 +409,12 @@ class Watches:
         unpin, self._unpin = self._unpin, self._store.pin(self._position[0])
         unpin()
 
-    def _forget_gathered(self) -> None:
-        for group in self._touched:
-            group.gathered = []
-        self._touched.clear()
-
     def _follow(self) -> None:
         """Switch to the new store if a snapshot has replaced the old one."""
         if self._store is self._state.store:
             return
         # Pending batches hold whole revisions and stay valid. A half-scanned revision is scanned again.
-        self._forget_gathered()
+        self._gathered.clear()
         self._seen = self._position[0] - 1
         self._position = (self._seen + 1, 0)
         self._unpin()

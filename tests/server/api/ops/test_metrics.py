@@ -19,10 +19,12 @@ from raftkv.server.api.ops.exposition import counters, gauge, histogram, render
 from raftkv.server.config import Config
 from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.runtime.metrics import Histogram, Traffic, exponential
+from raftkv.server.state.mvcc.bounds import bounds
 from raftkv.trace import discard
 from tests.server.api.http.client import CORS, call, encode, exchange
 from tests.server.node.loopback import LoopbackCluster
 from tests.server.service.fake_node import MEMBER, FakeFile, FakeNode
+from tests.server.state.watchers import Recorder
 
 OTHER = 0xAB
 
@@ -323,6 +325,29 @@ async def test_watches_are_counted(port: int, node: FakeNode) -> None:
     while page("etcd_debugging_mvcc_watch_stream_total"):
         page = await scrape(port)
     assert page("etcd_debugging_mvcc_watcher_total") == 0
+
+
+async def test_late_delivery_shows_in_the_watch_metrics(port: int, node: FakeNode) -> None:
+    async def backlog() -> tuple[float, float]:
+        page = await scrape(port)
+        return page("etcd_debugging_mvcc_slow_watcher_total"), page(
+            "etcd_debugging_mvcc_pending_events_total"
+        )
+
+    for _ in range(2000):
+        node.watches.add(Recorder(bounds(b"k", b""), 2))
+    node.machine.store.put(PutRequest(b"k"))
+    node.watches.step()
+    assert await backlog() == (0, 1), "one revision is no backlog, although it takes several steps"
+    while node.watches.step():
+        pass
+    for _ in range(300):
+        node.machine.store.put(PutRequest(b"k"))
+    node.watches.step()
+    assert await backlog() == (2000, 300)
+    while node.watches.step():
+        pass
+    assert await backlog() == (0, 0)
 
 
 async def test_leases_are_counted(tmp_path: Path) -> None:

@@ -41,8 +41,9 @@ class Watching(Recorder):
 class World:
     """A follower with watchers, which lags behind a leader and installs its snapshots."""
 
-    def __init__(self, random: Random) -> None:
+    def __init__(self, random: Random, *, may_merge: bool) -> None:
         self.random = random
+        self.may_merge = may_merge
         self.leader = Recorded()
         self.member = Machine()
         self.member.apply_configuration(1, MEMBERS)
@@ -138,9 +139,13 @@ class World:
                 "a revision was split"
             )
             for changes in watcher.waiting:
-                assert {version[MOD] for version in changes.versions} == {changes.revision}
+                revisions = {version[MOD] for version in changes.versions}
+                assert max(revisions) <= changes.revision
+                assert self.may_merge or revisions == {changes.revision}
             for changes in watcher.replies:
-                assert len({version[MOD] for version in changes.versions}) <= unsynced.MAX_REVISIONS
+                is_synced_reply = changes.revision in watcher.live_revisions
+                revisions = {version[MOD] for version in changes.versions}
+                assert len(revisions) <= unsynced.MAX_REVISIONS or (self.may_merge and is_synced_reply)
                 assert changes.versions[-1][MOD] <= changes.revision
             if received:
                 watcher.needs = max(watcher.needs, received[-1][MOD] + 1)
@@ -168,4 +173,14 @@ class World:
 def test_every_watcher_receives_its_changes_in_order(seed: int) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("raftkv.server.state.watch.unsynced.MAX_REVISIONS", 3)
-        World(Random(seed)).run(80)
+        World(Random(seed), may_merge=False).run(80)
+
+
+@settings(max_examples=250, deadline=None)
+@given(seed=st.integers(0, 2**32), merged_bytes=st.sampled_from([500, 2000, 30_000]))
+def test_every_watcher_receives_merged_changes_in_order(seed: int, merged_bytes: int) -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("raftkv.server.state.watch.unsynced.MAX_REVISIONS", 3)
+        patch.setattr("raftkv.server.state.watch.watchers.MAX_WAITING_REPLIES", 1)
+        patch.setattr("raftkv.server.state.watch.merging.MAX_MERGED_BYTES", merged_bytes)
+        World(Random(seed), may_merge=True).run(80)

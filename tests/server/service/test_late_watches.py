@@ -1,0 +1,215 @@
+"""Late delivery: replies of several whole revisions, for watches that stay synced."""
+
+import json
+
+import pytest
+
+from raftkv.schema import json_decode, protobuf
+from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, TxnRequest
+from raftkv.schema.watch import FilterType, WatchResponse
+from raftkv.server.api.grpc.watch_messages import WatchMessages
+from raftkv.server.api.http.watch_json import WatchJson
+from raftkv.server.service.watch_replies import WatchReply
+from raftkv.server.state.mvcc.bounds import bounds
+from raftkv.server.state.mvcc.versions import MOD
+from raftkv.server.state.watch.merging import MAX_MERGED_BYTES
+from raftkv.server.state.watch.watchers import MAX_REPLY_COST, MAX_WAITING_REPLIES, WATCH_STEP_SIZE
+from tests.server.service.fleet import FLEET, add_fleet, deliver, load
+from tests.server.service.watch_client import PROGRESS, Client, create
+from tests.server.state.requests import put
+from tests.server.state.watchers import Recorder, settle
+
+pytestmark = pytest.mark.quick
+
+
+def revisions_by_reply(watcher):
+    return [[version[MOD] for version in changes.versions] for changes in watcher.replies + watcher.waiting]
+
+
+@pytest.fixture
+async def client(node):
+    client = Client(node)
+    yield client
+    await client.close()
+
+
+# ---------------------------------------------------------------- what is merged
+
+
+async def test_a_member_that_keeps_up_sends_one_reply_for_each_revision(node):
+    first, *_ = add_fleet(node)
+    revisions = load(node, MAX_WAITING_REPLIES // FLEET)
+    deliver(node)
+    assert revisions_by_reply(first) == [[revision] for revision in revisions]
+
+
+async def test_one_more_revision_merges_them_all_into_a_shared_reply(node):
+    first, *_, last = add_fleet(node)
+    revisions = load(node, MAX_WAITING_REPLIES // FLEET + 1)
+    deliver(node)
+    assert revisions_by_reply(first) == [revisions]
+    assert first.waiting[0].revision == revisions[-1]
+    assert first.waiting[0] is last.waiting[0]
+
+
+async def test_a_bystander_waits_for_few_steps_behind_a_busy_prefix(node):
+    fleet = add_fleet(node)
+    bystander = Recorder(bounds(b"other", b""), 2)
+    node.watches.add(bystander)
+    revisions = load(node, 2000)
+    node.machine.store.put(PutRequest(b"other"))
+    unmerged_steps = FLEET * 2000 // WATCH_STEP_SIZE
+    assert deliver(node) < unmerged_steps / 10
+    assert revisions_by_reply(bystander) == [[2002]]
+    settle(node.watches, *fleet)
+    assert fleet[0].revisions == fleet[-1].revisions == revisions
+
+
+async def test_a_step_delivers_fewer_merged_replies_so_that_requests_go_on(node):
+    fleet = add_fleet(node, 1000)
+    load(node, 100)
+    node.watches.step()
+    assert sum(len(watcher.waiting) for watcher in fleet) == WATCH_STEP_SIZE // MAX_REPLY_COST
+
+
+async def test_a_late_step_delivers_as_many_replies_of_one_revision_as_ever(node):
+    keys = [b"p/%d" % number for number in range(500)]
+    watchers = [Recorder(bounds(key, b""), 2) for key in keys * 4]
+    for watcher in watchers:
+        node.watches.add(watcher)
+    load(node, len(keys))
+    node.watches.step()
+    assert node.watches.late == len(watchers)
+    assert sum(len(watcher.waiting) for watcher in watchers) == WATCH_STEP_SIZE
+
+
+async def test_a_large_revision_stays_whole_and_alone(node):
+    first, *_ = add_fleet(node)
+    before = load(node, 6)
+    node.machine.store.txn(
+        TxnRequest(success=[put(b"p/%d" % n, bytes(MAX_MERGED_BYTES // 2)) for n in range(3)])
+    )
+    after = load(node, 2)
+    deliver(node)
+    assert revisions_by_reply(first) == [before, [8, 8, 8], after]
+
+
+@pytest.mark.parametrize(("prev_kv", "lengths"), [(False, [9]), (True, [3, 3, 3])])
+async def test_previous_values_count_only_while_a_watcher_wants_them(node, prev_kv, lengths):
+    load(node, 9, bytes(10_000))
+    first, *_ = add_fleet(node)
+    (wanting,) = add_fleet(node, 1, prev_kv=True)
+    if not prev_kv:
+        node.watches.remove(wanting)
+    load(node, 9)
+    deliver(node)
+    assert list(map(len, revisions_by_reply(first))) == lengths
+
+
+async def test_a_watcher_gets_only_its_part_of_a_merged_reply(node):
+    add_fleet(node)
+    (deletions,) = add_fleet(node, 1, hides_puts=True)
+    future = Recorder(bounds(b"p/", b"p0"), 7)
+    node.watches.add(future)
+    load(node, 6)
+    node.machine.store.delete_range(DeleteRangeRequest(b"p/0"))
+    load(node, 1)
+    deliver(node)
+    assert (revisions_by_reply(future), revisions_by_reply(deletions)) == ([[7, 8, 9]], [[8]])
+
+
+async def test_a_full_watcher_catches_up_from_the_start_of_a_merged_reply(node):
+    add_fleet(node)
+    (full,) = add_fleet(node, 1, room=0)
+    revisions = load(node, 50)
+    settle(node.watches, full)
+    assert full.revisions == revisions
+
+
+async def test_a_compaction_cancels_no_late_watcher(node):
+    fleet = add_fleet(node)
+    revisions = load(node, 3000)
+    store = node.machine.store
+    store.compact(CompactionRequest(store.revision))
+    while node.watches.step():
+        store.compact_step(10_000)
+    settle(node.watches, *fleet)
+    assert node.watches.synced == FLEET
+    assert fleet[0].revisions == fleet[-1].revisions == revisions
+
+
+# ---------------------------------------------------------------- progress
+
+
+async def test_progress_request_within_merged_revisions_is_answered_after_them(client, node, monkeypatch):
+    client.send(create(b"p/", b"p0"), create(b"other"))
+    await client.replies(2)
+    add_fleet(node)
+    step = node.watches.step
+
+    def write_and_step():
+        node.machine.store.put(PutRequest(b"other"))
+        load(node, 10)
+        step()
+
+    monkeypatch.setattr(node.watches, "step", write_and_step)
+    load(node, 10)
+    client.send(PROGRESS)
+    replies = await client.replies(3)
+    assert [(one.watch_id, one.header.revision) for one in replies] == [(0, 22), (1, 12), (-1, 22)]
+
+
+# ---------------------------------------------------------------- encoding
+
+
+def over_json(store, limit, reply):
+    lines = b"".join(WatchJson(store, limit).lines([reply])).splitlines()
+    return [
+        json_decode.decode(WatchResponse, json.dumps(json.loads(line)["result"]).encode()) for line in lines
+    ]
+
+
+def over_grpc(store, limit, reply):
+    messages = WatchMessages(store, limit).messages([reply])
+    return [protobuf.decode(WatchResponse, b"".join(pieces)) for pieces in messages if pieces]
+
+
+@pytest.mark.parametrize("send", [over_json, over_grpc])
+@pytest.mark.parametrize("fragment", [False, True])
+@pytest.mark.parametrize("value_bytes", [0, 100, 1000, 10_000])
+async def test_a_full_merged_reply_is_encoded_once(client, node, monkeypatch, *, send, fragment, value_bytes):
+    load(node, 200, bytes(value_bytes))
+    options = {"prev_kv": True, "fragment": fragment, "filters": [FilterType.NODELETE]}
+    client.send(create(b"p/", b"p0", **options), create(b"p/", b"p0", **options))
+    await client.replies(2)
+    add_fleet(node)
+    load(node, 200, bytes(value_bytes))
+    node.watches.step()
+    first, second = await client.take(), await client.take()
+    (sent,) = send(lambda: node.machine.store, 1 << 20, first)
+    assert sent.events == list(first.events(lambda: node.machine.store))
+    monkeypatch.setattr(WatchReply, "events", lambda *_: pytest.fail("the events were encoded again"))
+    (shared,) = send(lambda: node.machine.store, 1 << 20, second)
+    assert (shared.watch_id, shared.events) == (1, sent.events)
+
+
+@pytest.mark.parametrize("send", [over_json, over_grpc])
+async def test_shared_encoding_and_fragments_do_not_mix(client, node, send):
+    wishes = [True, False, True]
+    client.send(*(create(b"p/", b"p0", fragment=fragment) for fragment in wishes))
+    await client.replies(3)
+    add_fleet(node)
+    load(node, 10, bytes(1000))
+    deliver(node)
+    sent = [send(lambda: node.machine.store, 4500, await client.take()) for _ in wishes]
+    assert [[len(one.events) for one in responses] for responses in sent] == [[4, 4, 2], [10], [4, 4, 2]]
+
+
+@pytest.mark.parametrize("send", [over_json, over_grpc])
+async def test_no_encoding_is_kept_for_a_single_watcher(client, node, send):
+    client.send(create())
+    await client.reply()
+    await node.propose(PutRequest(b"k"))
+    reply = await client.take()
+    send(lambda: node.machine.store, 1 << 20, reply)
+    assert not reply.changes.texts and not reply.changes.messages
