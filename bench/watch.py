@@ -2,6 +2,7 @@
 
     .venv/bin/python bench/watch.py [--watchers N] [--rate R] [--seconds S] [--members M] [--rounds K]
     .venv/bin/python bench/watch.py --idle [--watchers N] [--json]
+    .venv/bin/python bench/watch.py --fleet [--watchers N] [--baseline DIR] [--value-bytes B] [--prev-kv]
 
 The first form alternates between new raftkv and etcd clusters for K rounds. N streams on one member watch all
 keys over the JSON gateway, while another process sends it R puts per second. The report gives total events
@@ -10,11 +11,18 @@ of events. A round is valid only if every watcher got exactly one event per put.
 
 The second form measures one raftkv member's memory before and with N idle watches: 100 per stream, as
 multiplexing clients create them, and one per stream, as plain HTTP clients do.
+
+The third form has 200 and then 1,000 gRPC clients watch one prefix at a follower, each on a connection of its
+own, while 64 writers put 2,000 keys under it through the leader. It reports that follower's CPU time per
+event and its memory, the longest delay of a bystander's watch on another key, and the slowest put and
+keepalive there. Each figure is the median of the rounds, which alternate between new clusters of three
+members. A round ends when the fleet has every event, or after 30 seconds.
 """
 
 import argparse
 import json
 import signal
+import statistics
 import subprocess
 import sys
 import time
@@ -23,12 +31,25 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import fleet
 from loads import background_load, load_keys
-from systems import BenchError, Member, System, find_etcd, median_round, new_parser, run, running
+from systems import (
+    ROOT,
+    BenchError,
+    Member,
+    System,
+    add_comparison_arguments,
+    find_etcd,
+    median_round,
+    new_parser,
+    run,
+    running,
+)
 
 WATCHERS = Path(__file__).with_name("watchers.py")
 KEYS = 1000
 IDLE_KINDS = {"100 on a stream": 100, "one on a stream": 1}
+FLEETS = (200, 1000)
 SETTLE_SECONDS = 3.0
 SYSTEMS: tuple[System, ...] = ("raftkv", "etcd")
 
@@ -134,6 +155,36 @@ def idle_bytes(directory: Path, watchers: int, each: int) -> float:
             return (member.memory().anonymous - before) * 1e6 / watchers
 
 
+def measure_fleets(directory: Path, arguments: argparse.Namespace) -> list[dict[str, Any]]:
+    """Return a row of medians for each size of the fleet and each system."""
+    find_etcd()  # fail before the first round
+    compared: dict[str, tuple[System, Path]] = {"raftkv": ("raftkv", ROOT), "etcd": ("etcd", ROOT)}
+    if arguments.baseline is not None:
+        compared["baseline"] = "raftkv", arguments.baseline
+    rows = []
+    for clients in [arguments.watchers] if arguments.watchers else FLEETS:
+        load = fleet.Load(clients, arguments.puts, arguments.value_bytes, arguments.prev_kv)
+        rounds: dict[str, list[fleet.Result]] = {name: [] for name in compared}
+        for _ in range(arguments.rounds):
+            for name, (system, checkout) in compared.items():
+                with running(system, directory / name, 3, checkout=checkout) as cluster:
+                    rounds[name].append(fleet.measure(cluster.leader(), cluster.follower(), load))
+        for name, results in rounds.items():
+            medians = fleet.Result(*map(statistics.median, zip(*results, strict=True)))
+            rows.append({"clients": clients, "system": name, **medians._asdict()})
+    return rows
+
+
+def print_fleets(rows: list[dict[str, Any]]) -> None:
+    print("clients  system    arrived  CPU µs/event  delay s  put s  keepalive s     MB  puts/s")
+    for row in rows:
+        print(
+            f"{row['clients']:>7}  {row['system']:8}{row['arrived']:>9.0%}"
+            f"{row['microseconds_per_event']:>14.1f}{row['delay']:>9.2f}{row['slowest_put']:>7.2f}"
+            f"{row['slowest_keepalive']:>13.2f}{row['megabytes']:>7.0f}{row['puts_per_second']:>8.0f}"
+        )
+
+
 def print_rounds(result: dict[str, Any], arguments: argparse.Namespace) -> None:
     print(f"{arguments.watchers} watchers, {arguments.rate:g} puts/s, {arguments.members} members\n")
     print(f"{'':10}{'puts':>8}{'events/s':>12}{'lag p50 ms':>12}{'lag p99 ms':>12}{'put p99 ms':>12}")
@@ -152,19 +203,34 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--rate", type=float, default=1000.0, help="puts a second (default %(default)s)")
     parser.add_argument("--seconds", type=float, default=10.0, help="per round (default %(default)s)")
     parser.add_argument("--members", type=int, default=1, help="per cluster (default %(default)s)")
-    parser.add_argument("--rounds", type=int, default=3, help="per system (default %(default)s)")
-    parser.add_argument("--idle", action="store_true", help="measure the memory of idle watches instead")
+    add_comparison_arguments(parser, has_workloads=False)
+    form = parser.add_mutually_exclusive_group()
+    form.add_argument("--idle", action="store_true", help="measure the memory of idle watches instead")
+    form.add_argument("--fleet", action="store_true", help="measure many clients on one prefix instead")
+    parser.add_argument("--puts", type=int, default=2000, help="with --fleet (default %(default)s)")
+    parser.add_argument("--value-bytes", type=int, default=100, help="with --fleet (default %(default)s)")
+    parser.add_argument("--prev-kv", action="store_true", help="with --fleet: watch previous values too")
     parser.add_argument("--json", action="store_true", help="print JSON")
     arguments = parser.parse_args()
-    if arguments.watchers is None:
+    if arguments.baseline is not None and not arguments.fleet:
+        parser.error("--baseline needs --fleet")
+    if arguments.watchers is None and not arguments.fleet:
         arguments.watchers = 10_000 if arguments.idle else 100
     return arguments
 
 
 def main(directory: Path, arguments: argparse.Namespace) -> None:
-    result = measure_idle(directory, arguments.watchers) if arguments.idle else measure(directory, arguments)
+    result: Any
+    if arguments.fleet:
+        result = measure_fleets(directory, arguments)
+    elif arguments.idle:
+        result = measure_idle(directory, arguments.watchers)
+    else:
+        result = measure(directory, arguments)
     if arguments.json:
         print(json.dumps(result, indent=2))
+    elif arguments.fleet:
+        print_fleets(result)
     elif arguments.idle:
         for name, each in result["bytes_each"].items():
             print(f"{result['watchers']} idle watches, {name}: {each:.0f} bytes each")
