@@ -28,6 +28,7 @@ from raftkv.lab.cluster.fault_text import in_one_line
 from raftkv.lab.cluster.launcher import tail
 from raftkv.lab.cluster.layout import plan
 from raftkv.lab.cluster.serving import serving_pid
+from raftkv.lab.cluster.status import needs_login
 
 MIN_FREE_BYTES = 1_000_000_000
 """Less free disk space than this is a problem. A member's WAL alone preallocates two 64 MiB segments."""
@@ -44,10 +45,11 @@ LOG_LINES = 200
 
 
 class Finding(NamedTuple):
-    """The result of one check. ``advice`` is empty if the check passed."""
+    """The result of one check. A problem has ``advice``. ``unchecked`` names what could not be checked."""
 
     text: str
     advice: str = ""
+    unchecked: str = ""
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -60,10 +62,14 @@ def run(arguments: argparse.Namespace) -> int:
         print_json({"well": not problems, "findings": [finding._asdict() for finding in found]})
         return Exit.FAILED if problems else Exit.OK
     for finding in found:
-        print(f"{'BAD ' if finding.advice else 'ok  '} {escape_controls(finding.text)}")
+        label = "BAD" if finding.advice else "?" if finding.unchecked else "ok"
+        print(f"{label:4} {escape_controls(finding.text)}")
         for line in finding.advice.splitlines():
             print(f"     {line}")
-    print(f"\n{len(problems)} of {len(found)} checks found a problem" if problems else "\nno problems found")
+    summary = f"{len(problems)} of {len(found)} checks found a problem" if problems else "no problems found"
+    if unchecked := [finding.unchecked for finding in found if finding.unchecked]:
+        summary += f"; could not check {' or '.join(unchecked)}"
+    print(f"\n{summary}")
     return Exit.FAILED if problems else Exit.OK
 
 
@@ -137,10 +143,9 @@ def _processes(cluster: LocalCluster, status: ClusterStatus) -> Iterator[Finding
                 f"{member.name} is paused", f"resume it with: {command_hint(f'resume {member.name}')}"
             )
         elif view.is_learner:
-            yield Finding(
-                f"{member.name} is a learner, which has no vote",
-                f"promote it with: {command_hint(f'member promote {member.name}')}",
-            )
+            promote = [f"member promote {member.name}"]
+            cure = advice.commands(advice.with_login(promote) if needs_login([member]) else promote)
+            yield Finding(f"{member.name} is a learner, which has no vote", f"promote it with: {cure}")
         elif member not in stopped:
             yield Finding(f"{member.name} is running (pid {process.pid or serving_pid(layout, member)})")
 
@@ -174,11 +179,16 @@ def _replication(status: ClusterStatus) -> Iterator[Finding]:
             f"injected faults: {in_one_line(sight.faults)}", f"clear them with: {command_hint('heal')}"
         )
     answering = [member for member in view.members if member.member_id]
+    if untold := [member.name for member in answering if sight.members[member.name].sees is None]:
+        yield Finding(
+            f"no list of connections from {', '.join(untold)}; with authentication, that needs a leader and "
+            f"--user root",
+            unchecked="the connections between members",
+        )
     for member in answering:
         sees = sight.members[member.name].sees
-        missing = [
-            other.name for other in answering if other is not member and other.name not in (sees or ())
-        ]
+        accounted_for = (member.name, *(sees or ()), *untold)  # only the sender reports a connection
+        missing = [other.name for other in answering if other.name not in accounted_for]
         if sees is not None and missing:
             yield Finding(
                 f"{member.name} receives no messages from {', '.join(missing)}",
@@ -200,12 +210,12 @@ def _alarms(cluster: LocalCluster, status: ClusterStatus) -> Iterator[Finding]:
     client = cluster.clients.of([cluster.layout.member(status.view.leader)], 2.0)
     try:
         alarms, revision = client.alarms(), revision_of(client.status())
-    except Refused as error:
-        if exit_for(error) != Exit.NO_LEADER:
-            yield Finding(f"listing alarms needs authentication ({error}); give --user")
+    except RaftKvError as error:
+        text = f"{status.view.leader} did not list the alarms: {error}"
+        if isinstance(error, Refused) and exit_for(error) != Exit.NO_LEADER:
+            text = f"listing alarms needs authentication ({error}); give --user root"
+        yield Finding(text, unchecked="the alarms")
         return
-    except RaftKvError:
-        return  # the leader has no majority, so it is already reported as unhealthy
     steps = (f"compaction --physical {revision}", "defrag --cluster", "alarm disarm")
     for member, alarm in alarms:
         if alarm == "NOSPACE":

@@ -12,7 +12,7 @@ from raftkv.lab.cluster.layout import DEFAULT_PORTS, Layout, MemberPlace, defaul
 from raftkv.lab.cluster.ports import is_free, owner
 from raftkv.lab.cluster.processes import running_clusters
 from raftkv.lab.cluster.serving import is_data_in_use, serving_pid
-from raftkv.lab.cluster.status import ListedMember
+from raftkv.lab.cluster.status import ListedMember, needs_login
 from raftkv.platform import console
 from raftkv.platform.processes import port_holder
 
@@ -114,10 +114,11 @@ def for_stopped_member(layout: Layout, member: MemberPlace, listed: Sequence[Lis
     voter_urls = [one.peer_url for one in listed if not one.is_learner]
     voters = [one for one in layout.members if one.peer_url in voter_urls or not listed]
     survivors = [one for one in voters if layout.has_data(one)]
-    if survivors and len(survivors) <= len(voters) // 2:
-        return _for_lost_majority(layout, survivors)
+    if voters and len(survivors) <= len(voters) // 2:
+        return _for_lost_majority(layout)
     steps = [f"restart {one.name}" for one in survivors if not serving_pid(layout, one)]
-    return f"replace {names_of(outside)}: {commands([*steps, *_replacing(outside)])}"
+    steps += _replacing(outside, as_root=_has_authentication(layout, survivors))
+    return f"replace {names_of(outside)}: {commands(steps)}"
 
 
 def _is_outside(layout: Layout, member: MemberPlace, listed: Sequence[ListedMember]) -> bool:
@@ -136,21 +137,41 @@ def _for_added_member(layout: Layout, member: MemberPlace, listed: Sequence[List
     return f"the cluster is waiting for it, so {old_data}let it join: {command_hint(words)}"
 
 
-def _for_lost_majority(layout: Layout, survivors: Sequence[MemberPlace]) -> str:
-    survivor = survivors[0]
-    if len(survivors) > 1:  # the advice deletes the data of the others
-        from raftkv.lab.cluster.survivors import most_up_to_date  # imports much of the server
+def _for_lost_majority(layout: Layout) -> str:
+    """Return how to recover from the newest log. Any member with data may have it, even a learner."""
+    from raftkv.lab.cluster.survivors import read_survivors  # imports much of the server
 
-        survivor = most_up_to_date(layout, survivors)
-    lost = [member for member in layout.members if layout.has_lost_data(member)]
-    others = [member for member in layout.members if member != survivor]
+    with_data = [member for member in layout.members if layout.has_data(member)]
+    lost = [member for member in layout.members if member not in with_data]
+    newest, unreadable = read_survivors(layout, with_data)
+    lines = ["too few voters have their data for a majority", *unreadable]
+    if lost:
+        lines.append(f"if you are restoring a backup, restore it for {names_of(lost)} too, and stop here")
+    if newest is None:
+        return "\n".join([*lines, "no member's data can be read: repair it, or restore a backup for each"])
+
+    name = newest.member.name
+    others = [member for member in layout.members if member != newest.member]
+    lines.append(f"the commands below keep only the log of {name}, so acknowledged writes may be lost")
     # A member ignores the flag unless it has run without it since it was forced or restored.
-    restart = f"restart {survivor.name}"
-    steps = [restart, f"{restart} --force-new-cluster", *_replacing(others)]
-    return (
-        f"too few members have their data for a majority. If you are restoring a backup, restore it for "
-        f"{names_of(lost)} too. Otherwise make {survivor.name} a new cluster: {commands(steps)}"
-    )
+    steps = [f"restart {name}", f"restart {name} --force-new-cluster"]
+    if deleted := [member for member in others if member in with_data]:
+        directories = ", ".join(str(layout.data(member)) for member in deleted)
+        lines.append(f"they delete the data of {names_of(deleted)}; first copy it elsewhere: {directories}")
+        steps.insert(0, f"stop {' '.join(member.name for member in deleted)}")
+    steps += _replacing(others, as_root=newest.needs_login)
+    lines.append(f"if the missing data will not come back, make {name} a new cluster: {commands(steps)}")
+    return "\n".join(lines)
+
+
+def _has_authentication(layout: Layout, members: Sequence[MemberPlace]) -> bool:
+    """Return whether authentication is enabled, by a running member or else by the first one's data."""
+    if running := [member for member in members if serving_pid(layout, member)]:
+        return needs_login(running)
+    from raftkv.lab.cluster.survivors import read_survivors  # imports much of the server
+
+    stored, _unreadable = read_survivors(layout, members[:1])
+    return stored is not None and stored.needs_login
 
 
 def for_core_without_snapshots(layout: Layout) -> str:
@@ -202,9 +223,18 @@ def commands_for(layout: Layout, subcommands: Iterable[Sequence[str]], *, to_del
     return commands(console.join([*words, *directory]) for words in subcommands)
 
 
-def _replacing(members: Sequence[MemberPlace]) -> list[str]:
+def _replacing(members: Sequence[MemberPlace], *, as_root: bool) -> list[str]:
     """Return the subcommands that replace members. ``add`` works only once all of them are removed."""
-    return [f"remove {member.name}" for member in members] + ["add"] * len(members)
+    steps = [f"remove {member.name}" for member in members] + ["add"] * len(members)
+    return with_login(steps) if as_root else steps
+
+
+def with_login(subcommands: Sequence[str]) -> list[str]:
+    """Return subcommands with ``--user root``, unless the command line or the environment names a user."""
+    return [
+        text if "--user" in text.split() or os.environ.get("RAFTKV_USER") else f"{text} --user root"
+        for text in console.with_hint_options(subcommands)
+    ]
 
 
 def commands(subcommands: Iterable[str]) -> str:

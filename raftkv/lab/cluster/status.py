@@ -181,6 +181,15 @@ def _members(asked: Sequence[MemberPlace], timeout: float) -> list[dict[str, Any
     return list(json.loads(peers.get_text("/members")))
 
 
+def needs_login(asked: Sequence[MemberPlace], timeout: float = 2.0) -> bool:
+    """Return whether the first of ``asked`` that answers has authentication enabled."""
+    try:
+        SyncClient([member.client_url for member in asked], timeout, tls=asked[0].tls).status()
+    except RaftKvError as error:
+        return str(error) == NO_USER
+    return False
+
+
 def _status(client: SyncClient) -> dict[str, Any]:
     """Return a member's status. If authentication is enabled, rebuild it from the public endpoints."""
     try:

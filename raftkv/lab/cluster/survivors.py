@@ -1,8 +1,9 @@
-"""The choice of the member from which a local cluster recovers after it has lost its majority."""
+"""The data of the members from which a local cluster can recover after it has lost its majority."""
 
 import asyncio
 from collections.abc import Sequence
 from contextlib import aclosing
+from typing import NamedTuple
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.cluster.layout import Layout, MemberPlace
@@ -11,16 +12,29 @@ from raftkv.server.datadir.stored import read_member, replay_log
 from raftkv.server.storage.disk import ReadOnlyDisk
 
 
-def most_up_to_date(layout: Layout, survivors: Sequence[MemberPlace]) -> MemberPlace:
-    """Return the survivor whose log has every committed entry that any of them has (Raft paper, §5.4.1)."""
-    return max(survivors, key=lambda member: asyncio.run(_last_entry(DataDir(str(layout.data(member))))))
+class Survivor(NamedTuple):
+    """A member with the term and index of its last entry, and whether authentication is enabled after it."""
+
+    member: MemberPlace
+    last_entry: tuple[int, int]
+    needs_login: bool
 
 
-async def _last_entry(directory: DataDir) -> tuple[int, int]:
-    """Return the term and the index of a member's last entry, or zeros if its data cannot be read."""
-    async with aclosing(ReadOnlyDisk()) as disk:
+def read_survivors(layout: Layout, members: Sequence[MemberPlace]) -> tuple[Survivor | None, list[str]]:
+    """Return the member with the newest log, if any can be read, and a line for each one that cannot.
+
+    That log has every committed entry that any of the readable ones has (Raft paper, §5.4.1).
+    """
+    readable, unreadable = [], []
+    for member in members:
         try:
-            last = replay_log(directory, await read_member(disk, directory, directory.wal)).last
-        except RaftKvError:
-            return 0, 0
-    return last.term, last.index
+            readable.append(asyncio.run(_read(member, DataDir(str(layout.data(member))))))
+        except (RaftKvError, OSError) as error:
+            unreadable.append(f"cannot read the data of {member.name}, which may be the newest: {error}")
+    return max(readable, key=lambda one: one.last_entry, default=None), unreadable
+
+
+async def _read(member: MemberPlace, directory: DataDir) -> Survivor:
+    async with aclosing(ReadOnlyDisk()) as disk:
+        machine, last = replay_log(directory, await read_member(disk, directory, directory.wal))
+    return Survivor(member, (last.term, last.index), machine.auth.enabled)

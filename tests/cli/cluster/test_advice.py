@@ -1,5 +1,6 @@
 """``status`` and ``doctor`` where a step of a drill was left out. Their advice heals the cluster."""
 
+import asyncio
 import re
 import shlex
 import shutil
@@ -10,8 +11,14 @@ from raftkv.cli.advice import advice_for
 from raftkv.cli.exits import Exit
 from raftkv.lab.cluster import LocalCluster, MemberDied, advice, free_ports
 from raftkv.lab.cluster.layout import load, plan
+from raftkv.lab.cluster.processes import wait_until
 from raftkv.lab.cluster.status import ListedMember
-from tests.cli.command import Here, must, ports_text
+from raftkv.raft import Entry, EntryKind, HardState
+from raftkv.server.datadir.layout import DataDir
+from raftkv.server.storage.disk import FileDisk
+from raftkv.server.storage.records import Metadata
+from raftkv.server.storage.wal import Wal
+from tests.cli.command import SECONDS, Here, must, ports_text
 
 
 @pytest.fixture
@@ -30,10 +37,10 @@ def lose(command, *names):
         shutil.rmtree(command.root / name / "data")
 
 
-def follow(command, problem):
+def follow(command, problem, **variables):
     """Run the commands that ``doctor`` advises for a problem. The last one must succeed."""
     (cure,) = {one["advice"] for one in command.json("doctor")["findings"] if problem in one["text"]}
-    results = [command(*shlex.split(line)) for line in re.findall(r"[:;] raftkv ([^;]+)", cure)]
+    results = [command(*shlex.split(line), **variables) for line in re.findall(r"[:;] raftkv ([^;]+)", cure)]
     assert results[-1].returncode == Exit.OK, results
 
 
@@ -66,6 +73,44 @@ def test_advice_for_a_lost_majority_keeps_the_survivor_with_the_newest_log(tmp_p
 
 
 @pytest.mark.e2e
+def test_advice_for_a_lost_majority_recovers_from_a_learner_that_is_ahead(command):
+    must(command, "add")
+    lose(command, "n4")
+    must(command, "member", "remove", "n4")
+    must(command, "member", "add", "n4", "--peer-urls", load(command.root).member("n4").peer_url, "--learner")
+    must(command, "restart", "n4", "--initial-cluster-state", "existing")
+    must(command, "stop", "n1")
+    must(command, "put", "shape", "round")
+    read = ("get", "shape", "--endpoints", "n4", "--consistency", "s")
+    assert wait_until(lambda: "round" in command(*read).stdout, SECONDS)
+    lose(command, "n2", "n3")
+    command("restart", "n1")
+    said = command("doctor").stdout
+    assert "keep only the log of n4, so acknowledged writes may be lost" in said
+    assert f"delete the data of n1; first copy it elsewhere: {command.root / 'n1' / 'data'}" in said
+    follow(command, "its data is missing")
+    assert must(command, "get", "shape") == "shape\nround\n"
+
+
+@pytest.mark.e2e
+def test_advice_includes_the_login_that_its_commands_need(command):
+    for line in ("user add root:r", "auth enable"):
+        must(command, *line.split())
+    for name in ("n1", "n2"):  # so that both have enabled authentication
+        must(command, "get", "colour", "--endpoints", name, "--user", "root:r")
+    lose(command, "n3")
+    assert command("doctor").stdout.count("--user root;") == 1
+    must(command, "down")
+    assert command("up").stderr.count("--user root") == 2
+    lose(command, "n2")
+    assert command("up").stderr.count("--user root") == 4
+    assert "--user" not in command("up", RAFTKV_USER="admin:a").stderr
+    assert command("doctor", "--user", "admin:a").stdout.count("--user admin") == 4
+    follow(command, "its data is missing", RAFTKV_PASSWORD="r")
+    assert must(command, "get", "colour", "--user", "root:r") == "colour\nred\n"
+
+
+@pytest.mark.e2e
 def test_member_that_is_added_but_neither_started_nor_promoted(command):
     lose(command, "n2", "n3")
     command("restart", "n1", "--force-new-cluster")
@@ -75,6 +120,7 @@ def test_member_that_is_added_but_neither_started_nor_promoted(command):
     for line in ("user add root:r", "auth enable"):
         assert command(*line.split()).returncode == Exit.OK
     assert command.json("status")["members"][1]["role"] == "learner"
+    assert "member promote n2 --user root" in command("doctor").stdout
     assert command("auth", "disable", "--user", "root:r").returncode == Exit.OK
     follow(command, "n2 is a learner")
     follow(command, "no longer a member")
@@ -156,6 +202,47 @@ def test_advice_for_n3_depends_on_the_data_and_the_member_list(tmp_path, with_da
     if entry in ("learner", "voter"):
         listed.append(ListedMember("", n3.peer_url, is_learner=entry == "learner"))
     assert expected in advice.for_stopped_member(layout, n3, listed)
+
+
+def advice_with_logs(root, damaged=(), **terms):
+    """Return the advice for five members, of which those named have a log with entries of these terms."""
+    layout = plan(root, 5)
+    for member in layout.members:
+        layout.folder(member).mkdir()
+        layout.answered_file(member).touch()
+    for name, own_terms in terms.items():
+        asyncio.run(write_log(DataDir(str(layout.data(layout.member(name)))), own_terms))
+    for name in damaged:
+        for segment in layout.data(layout.member(name)).glob("member/wal/*.wal"):
+            segment.write_bytes(b"damaged" * 1000)
+    return advice.for_stopped_member(layout, layout.member("n5"), [])
+
+
+async def write_log(directory, terms):
+    """Write a log with one empty entry for each term."""
+    entries = [Entry(term, index, EntryKind.NOOP, b"") for index, term in enumerate(terms, 1)]
+    disk, metadata, state = FileDisk(), Metadata(1, 1, "n"), HardState(terms[-1])
+    wal, _ = await Wal.create(disk, directory.wal, metadata, state, entries, segment_bytes=1 << 20)
+    await wal.close()
+    await disk.close()
+
+
+@pytest.mark.parametrize(("n1", "n2"), [([1, 1, 1], [1, 2]), ([1, 2], [1, 2, 2])], ids=["term", "index"])
+def test_the_newest_log_has_the_highest_term_and_then_the_highest_index(tmp_path, n1, n2):
+    assert "make n2 a new cluster" in advice_with_logs(tmp_path, n1=n1, n2=n2)
+
+
+def test_advice_names_a_survivor_that_it_cannot_read(tmp_path):
+    text = advice_with_logs(tmp_path, damaged=["n1"], n1=[1, 2], n2=[1])
+    assert "cannot read the data of n1" in text
+    assert "delete the data of n1" in text
+    assert "make n2 a new cluster" in text
+
+
+def test_advice_deletes_nothing_if_it_can_read_no_survivor(tmp_path):
+    text = advice_with_logs(tmp_path, damaged=["n1"], n1=[1])
+    assert "cannot read the data of n1" in text
+    assert "remove n1" not in text
 
 
 def test_an_old_line_of_a_quoted_log_causes_no_advice():

@@ -321,7 +321,10 @@ def test_cluster_with_auth_enabled_can_still_be_managed(command: Command, one_po
     assert (whole["healthy"], whole["leader"], whole["members"][0]["sees"]) == (True, "n1", [])
     reported = command.json("status")
     assert (reported["healthy"], reported["leader"], reported["members"][0]["sees"]) == (True, "n1", None)
-    assert "listing alarms needs authentication" in command("doctor").stdout
+    said = command("doctor").stdout
+    assert "?    listing alarms needs authentication" in said
+    assert said.endswith("; could not check the alarms or the connections between members\n")
+    assert "could not check" not in command("doctor", "--user", "root:r").stdout
     command("down")
     assert command("up").returncode == Exit.OK
 

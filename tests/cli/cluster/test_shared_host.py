@@ -169,6 +169,17 @@ def test_a_cluster_moves_with_all_its_data(mine):
     assert load(mine.root).ports == moved
 
 
+def test_a_cluster_that_must_move_takes_the_ports_in_the_environment(mine):
+    must(mine, "up", "-n", "1", "--ports", "auto")
+    must(mine, "put", "k", "v")
+    must(mine, "down")
+    with socket.create_server(("127.0.0.1", load(mine.root).ports[0])):
+        wanted = tuple(free_ports(2))
+        started = mine("up", RAFTKV_PORTS=ports_text(wanted))
+    assert (started.returncode, load(mine.root).ports) == (Exit.OK, wanted), started.stderr
+    assert must(mine, "get", "k") == "k\nv\n"
+
+
 FIGURE_2 = "raftkv.raft.figure2:Figure2"
 
 
