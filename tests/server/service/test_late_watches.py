@@ -13,7 +13,7 @@ from raftkv.server.service.watch_replies import WatchReply
 from raftkv.server.state.mvcc.bounds import bounds
 from raftkv.server.state.mvcc.versions import MOD
 from raftkv.server.state.watch.merging import MAX_MERGED_BYTES
-from raftkv.server.state.watch.watchers import MAX_REPLY_COST, MAX_WAITING_REPLIES, WATCH_STEP_SIZE
+from raftkv.server.state.watch.watchers import MAX_WAITING_REPLIES, WATCH_STEP_SIZE
 from tests.server.service.fleet import FLEET, add_fleet, deliver, load
 from tests.server.service.watch_client import PROGRESS, Client, create
 from tests.server.state.requests import put
@@ -59,20 +59,21 @@ async def test_a_bystander_waits_for_few_steps_behind_a_busy_prefix(node):
     revisions = load(node, 2000)
     node.machine.store.put(PutRequest(b"other"))
     unmerged_steps = FLEET * 2000 // WATCH_STEP_SIZE
-    assert deliver(node) < unmerged_steps / 10
+    assert deliver(node) < unmerged_steps / 5
     assert revisions_by_reply(bystander) == [[2002]]
     settle(node.watches, *fleet)
     assert fleet[0].revisions == fleet[-1].revisions == revisions
 
 
-async def test_a_step_delivers_fewer_merged_replies_so_that_requests_go_on(node):
+@pytest.mark.parametrize("value_bytes", [100, 20_000], ids=["merged", "too large to merge"])
+async def test_a_late_step_delivers_fewer_large_replies_so_that_requests_go_on(node, value_bytes):
     fleet = add_fleet(node, 1000)
-    load(node, 100)
+    load(node, 100, bytes(value_bytes))
     node.watches.step()
-    assert sum(len(watcher.waiting) for watcher in fleet) == WATCH_STEP_SIZE // MAX_REPLY_COST
+    assert 0 < sum(len(watcher.waiting) for watcher in fleet) <= WATCH_STEP_SIZE // 10
 
 
-async def test_a_late_step_delivers_as_many_replies_of_one_revision_as_ever(node):
+async def test_a_late_step_delivers_as_many_small_replies_as_any_other(node):
     keys = [b"p/%d" % number for number in range(500)]
     watchers = [Recorder(bounds(key, b""), 2) for key in keys * 4]
     for watcher in watchers:

@@ -35,8 +35,8 @@ WATCH_STEP_SIZE = 1000
 MAX_WAITING_REPLIES = 1000
 """If the waiting revisions would take more replies than this, delivery is late and merges them."""
 
-MAX_REPLY_COST = 10
-"""A merged reply counts in a step as one reply for each event, up to this many."""
+REPLY_COST_BYTES = 2048
+"""While delivery is late, this many bytes count as one more reply in a step, so that requests go on."""
 
 
 class EventBatch:
@@ -57,12 +57,6 @@ class EventBatch:
         self.texts: dict[bool, bytes] = {}
         self.messages: dict[bool, bytes] = {}
         self._filtered: dict[tuple[bool, bool], EventBatch] = {}
-
-    @property
-    def cost(self) -> int:
-        """What sending this to one watcher takes from the budget of a step."""
-        is_merged = self.versions[0][MOD] < self.versions[-1][MOD]
-        return min(len(self.versions), MAX_REPLY_COST) if is_merged else 1
 
     def starting_at(self, revision: int) -> "EventBatch":
         """Return the changes from ``revision`` on, for a watcher that may start within this batch."""
@@ -152,11 +146,13 @@ class _Delivery(NamedTuple):
     """A batch, and the watchers that have yet to receive it.
 
     ``first_revision`` begins the revisions that were merged for all ranges; this range's may begin later.
+    Each watcher takes ``cost`` from the budget of a step.
     """
 
     first_revision: int
     changes: EventBatch
     watchers: Iterator[Watcher]
+    cost: int
 
 
 _NO_GROUPS: Final[list[_Group]] = []
@@ -369,7 +365,8 @@ class Watches:
             first_revision = min(versions[0][MOD] for versions in changes.values())
             for group, versions in changes.items():
                 batch = EventBatch(versions[-1][MOD], versions, is_shared=len(group.watchers) > 1)
-                self._pending.append(_Delivery(first_revision, batch, group.recipients()))
+                cost = 1 + self._reply_bytes(group, versions) // REPLY_COST_BYTES if self._is_late else 1
+                self._pending.append(_Delivery(first_revision, batch, group.recipients(), cost))
 
     def _reply_bytes(self, group: _Group, versions: list[Version]) -> int:
         return reply_bytes(self._store, versions, prev_kv=group.prev_kv_watchers > 0)
@@ -377,8 +374,7 @@ class Watches:
     def _deliver_pending(self, budget: int) -> int:
         """Deliver pending replies that cost about ``budget``, and return the unused budget."""
         while self._pending and budget > 0:
-            _, changes, watchers = self._pending[0]
-            cost = changes.cost
+            _, changes, watchers, cost = self._pending[0]
             count = ceil(budget / cost)
             some = list(islice(watchers, count))
             for watcher in some:
