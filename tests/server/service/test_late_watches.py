@@ -65,7 +65,7 @@ async def test_a_bystander_waits_for_few_steps_behind_a_busy_prefix(node):
     assert fleet[0].revisions == fleet[-1].revisions == revisions
 
 
-@pytest.mark.parametrize("value_bytes", [100, 20_000], ids=["merged", "too large to merge"])
+@pytest.mark.parametrize("value_bytes", [100, 30_000], ids=["merged", "too large to merge"])
 async def test_a_late_step_delivers_fewer_large_replies_so_that_requests_go_on(node, value_bytes):
     fleet = add_fleet(node, 1000)
     load(node, 100, bytes(value_bytes))
@@ -95,7 +95,7 @@ async def test_a_large_revision_stays_whole_and_alone(node):
     assert revisions_by_reply(first) == [before, [8, 8, 8], after]
 
 
-@pytest.mark.parametrize(("prev_kv", "lengths"), [(False, [9]), (True, [3, 3, 3])])
+@pytest.mark.parametrize(("prev_kv", "lengths"), [(False, [9]), (True, [4, 4, 1])])
 async def test_previous_values_count_only_while_a_watcher_wants_them(node, prev_kv, lengths):
     load(node, 9, bytes(10_000))
     first, *_ = add_fleet(node)
@@ -192,6 +192,19 @@ async def test_a_full_merged_reply_is_encoded_once(client, node, monkeypatch, *,
     monkeypatch.setattr(WatchReply, "events", lambda *_: pytest.fail("the events were encoded again"))
     (shared,) = send(lambda: node.machine.store, 1 << 20, second)
     assert (shared.watch_id, shared.events) == (1, sent.events)
+
+
+@pytest.mark.parametrize("value_bytes", [0, 1000, 15_000])
+async def test_a_merged_line_of_json_is_shorter_than_64_kib(client, node, value_bytes):
+    load(node, 200, bytes(value_bytes // 2))
+    client.send(create(b"p/", b"p0", prev_kv=True))
+    await client.reply()
+    add_fleet(node)
+    load(node, 200, bytes(value_bytes // 2))
+    node.watches.step()
+    reply = await client.take()
+    assert len(reply.changes.versions) > 1
+    assert len(b"".join(WatchJson(lambda: node.machine.store, 1 << 20).lines([reply]))) < 64 * 1024
 
 
 @pytest.mark.parametrize("send", [over_json, over_grpc])

@@ -144,7 +144,7 @@ LIMITS = {
     "small-response-items": Limit((1, 2), "api.grpc.calls:SMALL_RESPONSE_ITEMS"),
     "held-list-bytes": Limit((1, 200), "api.grpc.long_responses:MAX_HELD_BYTES"),
     "watch-waiting-replies": Limit((1, 3), "state.watch.watchers:MAX_WAITING_REPLIES"),
-    "merged-bytes": Limit((500, 2000), "state.watch.merging:MAX_MERGED_BYTES"),
+    "merged-bytes": Limit((600, 2000), "state.watch.merging:MAX_MERGED_BYTES"),
 }
 """The limits by the name of their scenario option. The value 0 keeps the default."""
 

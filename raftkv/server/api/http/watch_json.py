@@ -9,7 +9,7 @@ from raftkv.server.service.watch_replies import FragmentSizes, WatchReply
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.watch.watchers import EventBatch
 
-MAX_CACHED_BYTES = 48 * 1024
+MAX_CACHED_BYTES = 64 * 1024
 """Encoded events up to this size are cached for other watchers. The JSON of a merged reply fits."""
 
 MAX_HEAD_BYTES = 128

@@ -11,10 +11,13 @@ from typing import TypeAlias, TypeVar
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.versions import KEY, VALUE, Version
 
-MAX_MERGED_BYTES = 32 * 1024
-"""Limit on a reply of several revisions. A revision that would exceed it begins the next reply."""
+MAX_MERGED_BYTES = 45 * 1024
+"""Limit on a reply of several revisions. A revision that would exceed it begins the next reply.
 
-EVENT_OVERHEAD_BYTES = 200
+The JSON of such a reply stays below 64 KiB, the longest line that many readers accept by default.
+"""
+
+EVENT_OVERHEAD_BYTES = 256
 """Counted for each event beside its keys and values, so that a merged reply is encoded in one piece."""
 
 Range = TypeVar("Range")

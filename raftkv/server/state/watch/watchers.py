@@ -313,9 +313,10 @@ class Watches:
         if unused > 0 and self._synced:
             self._queue(self._scan(budget))
             self._deliver_pending(unused)
-        if not self.behind:
-            self._is_late = False
-        return self.behind
+        if self.behind:
+            return True
+        self._is_late = False
+        return False
 
     def _scan(self, budget: int) -> list[Changes[_Group]]:
         """Return the next whole revisions that touch a watched range.

@@ -177,7 +177,7 @@ def test_every_watcher_receives_its_changes_in_order(seed: int) -> None:
 
 
 @settings(max_examples=250, deadline=None)
-@given(seed=st.integers(0, 2**32), merged_bytes=st.sampled_from([500, 2000, 30_000]))
+@given(seed=st.integers(0, 2**32), merged_bytes=st.sampled_from([600, 2000, 30_000]))
 def test_every_watcher_receives_merged_changes_in_order(seed: int, merged_bytes: int) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("raftkv.server.state.watch.unsynced.MAX_REVISIONS", 3)
