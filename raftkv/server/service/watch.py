@@ -46,6 +46,12 @@ from raftkv.server.state.watch.watchers import EventBatch, Watcher
 MAX_QUEUED_REPLIES = 128
 """Replies queued per stream, as in etcd. Beyond this, watches become unsynced and requests wait."""
 
+LATE_REPLIES_PER_PLACE = 16
+"""Up to this many late replies, if they are small, count as one against ``MAX_QUEUED_REPLIES``.
+
+Late delivery covers many revisions in one step, so a prompt reader with many watches gets bursts of replies.
+"""
+
 MAX_MEASURED_EVENTS = 1000
 """A reply with more events than this is treated as oversized without being measured."""
 
@@ -178,6 +184,7 @@ class WatchStream:
         self._next_id = 0
         self._queue: list[Queued] = []  # an empty deque takes ten times the memory
         self._queued_bytes = 0
+        self._saved_places = 0.0  # by how much the queue's late replies count for less than their number
         self._unsynced: dict[Watch, None] = {}
         self._waiting: asyncio.Future[None] | None = None
         self._has_space: asyncio.Future[None] | None = None
@@ -357,7 +364,8 @@ class WatchStream:
         answered first.
         """
         size, was_empty = size_of(changes), not self._queue
-        full = len(self._queue) >= MAX_QUEUED_REPLIES or self._queued_bytes + size > self._max_bytes
+        places = len(self._queue) - self._saved_places
+        full = places >= MAX_QUEUED_REPLIES or self._queued_bytes + size > self._max_bytes
         if 0 < self._progress_asked_at <= self._node.watches.delivered:
             self._answer_progress_request()
         if full and not was_empty:
@@ -365,6 +373,8 @@ class WatchStream:
             return False
         self._queue.append((watch, changes))
         self._queued_bytes += size
+        if changes.late_bytes:
+            self._saved_places += max(0, 1 - changes.cost / LATE_REPLIES_PER_PLACE)
         watch.quiet = False
         self._wake()
         return True
@@ -497,7 +507,7 @@ class WatchStream:
 
     def _take_queued(self) -> list[WatchReply]:
         queue, self._queue = self._queue, []
-        self._queued_bytes = 0
+        self._queued_bytes, self._saved_places = 0, 0.0
         if self._has_space is not None and not self._has_space.done():
             self._has_space.set_result(None)
         return [

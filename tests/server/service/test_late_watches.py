@@ -9,6 +9,7 @@ from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, 
 from raftkv.schema.watch import FilterType, WatchResponse
 from raftkv.server.api.grpc.watch_messages import WatchMessages
 from raftkv.server.api.http.watch_json import WatchJson
+from raftkv.server.service.watch import MAX_QUEUED_REPLIES
 from raftkv.server.service.watch_replies import WatchReply
 from raftkv.server.state.mvcc.bounds import bounds
 from raftkv.server.state.mvcc.versions import MOD
@@ -80,7 +81,7 @@ async def test_a_late_step_delivers_as_many_small_replies_as_any_other(node):
         node.watches.add(watcher)
     load(node, len(keys))
     node.watches.step()
-    assert node.watches.late == len(watchers)
+    assert node.watches.late_watchers == len(watchers)
     assert sum(len(watcher.waiting) for watcher in watchers) == WATCH_STEP_SIZE
 
 
@@ -137,6 +138,56 @@ async def test_a_compaction_cancels_no_late_watcher(node):
     settle(node.watches, *fleet)
     assert node.watches.synced == FLEET
     assert fleet[0].revisions == fleet[-1].revisions == revisions
+
+
+async def test_a_prompt_stream_with_many_watches_stays_synced_beside_a_fleet(client, node):
+    keys = [b"key/%d" % number for number in range(3 * MAX_QUEUED_REPLIES)]
+    for key in keys:
+        client.send(create(key))
+        await client.reply()
+    add_fleet(node)
+    for key in keys:
+        node.machine.store.put(PutRequest(key))
+    load(node, 10)
+    deliver(node)
+    load(node, 1)
+    node.machine.store.put(PutRequest(keys[0]))
+    deliver(node)
+    assert node.watches.synced == FLEET + len(keys)
+    assert [reply.events[0].kv.key for reply in await client.replies(len(keys) + 1)] == [*keys, keys[0]]
+
+
+async def test_a_stalled_stream_queues_no_more_large_late_replies_than_others(client, node):
+    client.send(create(b"p/", b"p0"))
+    await client.reply()
+    add_fleet(node, 20)
+    load(node, 2 * MAX_QUEUED_REPLIES, bytes(32_000))
+    deliver(node)
+    (stream,) = node.metrics.watch_streams
+    assert (stream.queued, stream.behind) == (MAX_QUEUED_REPLIES, 1)
+
+
+async def test_a_bystander_does_not_wait_while_a_fleet_encodes_a_large_revision(node):
+    load(node, 600)
+    add_fleet(node)
+    bystander = Recorder(bounds(b"other", b""), node.machine.store.revision + 1)
+    node.watches.add(bystander)
+    node.machine.store.delete_range(DeleteRangeRequest(b"p/", b"p0"))
+    node.machine.store.put(PutRequest(b"other"))
+    load(node, 200)
+    node.watches.step()
+    assert node.watches.late_watchers
+    assert bystander.waiting
+
+
+async def test_a_late_step_measures_few_changes_of_overlapping_ranges(node, monkeypatch):
+    store, lookups = node.machine.store, []
+    for number in range(FLEET):
+        node.watches.add(Recorder(bounds(b"p/", b"q%d" % number), 2, prev_kv=True))
+    load(node, 1000)
+    monkeypatch.setattr(type(store), "previous", lambda _, version: lookups.append(version))
+    node.watches.step()
+    assert 0 < len(lookups) <= WATCH_STEP_SIZE
 
 
 # ---------------------------------------------------------------- progress
@@ -227,3 +278,24 @@ async def test_no_encoding_is_kept_for_a_single_watcher(client, node, send):
     reply = await client.take()
     send(lambda: node.machine.store, 1 << 20, reply)
     assert not reply.changes.texts and not reply.changes.messages
+
+
+@pytest.mark.parametrize("send", [over_json, over_grpc])
+@pytest.mark.parametrize(("fragment", "value_bytes"), [(False, 20_000), (True, 10_000)])
+async def test_a_member_that_keeps_up_caches_no_large_encoding(client, node, send, fragment, value_bytes):
+    client.send(create(fragment=fragment), create(fragment=fragment))
+    await client.replies(2)
+    await node.propose(PutRequest(b"k", bytes(value_bytes)))
+    reply = await client.take()
+    send(lambda: node.machine.store, 1 << 20, reply)
+    assert not reply.changes.texts and not reply.changes.messages
+
+
+async def test_replies_that_allow_fragments_yield_to_the_event_loop_once_each(client, node):
+    client.send(create(fragment=True))
+    await client.reply()
+    for _ in range(3):
+        await node.propose(PutRequest(b"k"))
+    replies = [await client.take() for _ in range(3)]
+    assert list(WatchJson(lambda: node.machine.store, 1 << 20).lines(replies)).count(b"") == 3
+    assert list(WatchMessages(lambda: node.machine.store, 1 << 20).messages(replies)).count(None) == 3

@@ -145,6 +145,8 @@ LIMITS = {
     "held-list-bytes": Limit((1, 200), "api.grpc.long_responses:MAX_HELD_BYTES"),
     "watch-waiting-replies": Limit((1, 3), "state.watch.watchers:MAX_WAITING_REPLIES"),
     "merged-bytes": Limit((600, 2000), "state.watch.merging:MAX_MERGED_BYTES"),
+    "large-revision-changes": Limit((1, 4), "state.watch.merging:LARGE_REVISION_CHANGES"),
+    "late-replies-per-place": Limit((1, 2), "service.watch:LATE_REPLIES_PER_PLACE"),
 }
 """The limits by the name of their scenario option. The value 0 keeps the default."""
 

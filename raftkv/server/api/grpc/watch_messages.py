@@ -55,8 +55,9 @@ class WatchMessages:
                     yield _fragment(reply.response, events, more=True)
                     events = []
                 events.append(_encode(event))
-        if len(events) == len(changes.versions) and is_worth_caching(changes, events):
+        if changes.late_bytes and len(events) == len(changes.versions) and is_worth_caching(changes, events):
             changes.messages[reply.prev_kv] = b"".join(events)
+        yield None  # only now, so that the other watchers find the encoding
         yield _fragment(reply.response, events, more=False)
 
 

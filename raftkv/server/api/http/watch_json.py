@@ -9,8 +9,11 @@ from raftkv.server.service.watch_replies import FragmentSizes, WatchReply
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.watch.watchers import EventBatch
 
-MAX_CACHED_BYTES = 64 * 1024
-"""Encoded events up to this size are cached for other watchers. The JSON of a merged reply fits."""
+MAX_CACHED_BYTES = 16 * 1024
+"""Encoded events up to this size are cached for other watchers that receive the same ones."""
+
+MAX_CACHED_LATE_BYTES = 64 * 1024
+"""Replaces ``MAX_CACHED_BYTES`` while delivery is late. Every merged reply fits."""
 
 MAX_HEAD_BYTES = 128
 """A response without its events takes fewer protobuf bytes than this."""
@@ -69,14 +72,16 @@ class WatchJson:
                     yield _line(reply.response, texts, more=True)
                     texts = []
                 texts.append(json_encode.encode(event))
-        if len(texts) == len(changes.versions) and is_worth_caching(changes, texts):
+        if changes.late_bytes and len(texts) == len(changes.versions) and is_worth_caching(changes, texts):
             changes.texts[reply.prev_kv] = b",".join(texts)
+        yield _YIELD  # only now, so that the other watchers find the text
         yield _line(reply.response, texts, more=False)
 
 
 def is_worth_caching(changes: EventBatch, encoded: list[bytes]) -> bool:
     """Return whether to keep the encoded events of a batch for its other watchers."""
-    return changes.is_shared and sum(map(len, encoded)) <= MAX_CACHED_BYTES
+    limit = MAX_CACHED_LATE_BYTES if changes.late_bytes else MAX_CACHED_BYTES
+    return changes.is_shared and sum(map(len, encoded)) <= limit
 
 
 def cached_events(reply: WatchReply, cache: dict[bool, bytes], limit: int) -> bytes | None:

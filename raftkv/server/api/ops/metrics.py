@@ -179,7 +179,7 @@ def lease_and_watch_metrics(node: Node) -> Iterator[Metric]:
     yield gauge(f"{debugging}mvcc_watch_stream_total", "Open watch streams.", len(streams))
     watching = sum(stream.watching for stream in streams)
     yield gauge(f"{debugging}mvcc_watcher_total", "Active watchers.", watching)
-    behind = sum(stream.behind for stream in streams) + node.watches.late
+    behind = sum(stream.behind for stream in streams) + node.watches.late_watchers
     yield gauge(
         f"{debugging}mvcc_slow_watcher_total",
         "Watchers that are catching up from history, or whose member delivers late.",

@@ -26,7 +26,7 @@ from raftkv.server.state.mvcc.version_table import not_pinned
 from raftkv.server.state.mvcc.versions import KEY, MOD, SUB, VERSION, Version
 from raftkv.server.state.state import State
 from raftkv.server.state.watch.interval_index import IntervalIndex
-from raftkv.server.state.watch.merging import Changes, merge, reply_bytes
+from raftkv.server.state.watch.merging import Round, merge, reply_bytes
 from raftkv.server.state.watch.unsynced import HistoryCursor
 
 WATCH_STEP_SIZE = 1000
@@ -36,33 +36,41 @@ MAX_WAITING_REPLIES = 1000
 """If the waiting revisions would take more replies than this, delivery is late and merges them."""
 
 REPLY_COST_BYTES = 2048
-"""While delivery is late, this many bytes count as one more reply in a step, so that requests go on."""
+"""A late reply costs a step one more for each such number of bytes, so that steps stay short."""
 
 
 class EventBatch:
     """The events of one watch reply: whole revisions, with their changes in order.
 
     ``revision`` goes into the reply's header: the last revision of the changes for a synced watcher, the
-    store's current one for an unsynced watcher. All watchers of a range get the same batch. If it
-    ``is_shared`` by several, the API layer caches its encodings in ``texts`` (JSON) and ``messages``
-    (protobuf).
+    store's current one for an unsynced watcher. All watchers of a range get the same batch. If there are
+    several (``is_shared``), the API layer caches its encodings in ``texts`` (JSON) and ``messages``
+    (protobuf). ``late_bytes`` is the estimated size of a reply that late delivery has measured, or else 0.
     """
 
-    __slots__ = ("_filtered", "is_shared", "messages", "revision", "texts", "versions")
+    __slots__ = ("_filtered", "is_shared", "late_bytes", "messages", "revision", "texts", "versions")
 
-    def __init__(self, revision: int, versions: list[Version], *, is_shared: bool = False) -> None:
+    def __init__(
+        self, revision: int, versions: list[Version], *, is_shared: bool = False, late_bytes: int = 0
+    ) -> None:
         self.revision = revision
         self.versions = versions
         self.is_shared = is_shared
+        self.late_bytes = late_bytes
         self.texts: dict[bool, bytes] = {}
         self.messages: dict[bool, bytes] = {}
         self._filtered: dict[tuple[bool, bool], EventBatch] = {}
 
+    @property
+    def cost(self) -> int:
+        """How much of a step's budget it takes to deliver this batch to one watcher."""
+        return 1 + self.late_bytes // REPLY_COST_BYTES
+
     def starting_at(self, revision: int) -> "EventBatch":
-        """Return the changes from ``revision`` on, for a watcher that may start within this batch."""
+        """Return the changes from ``revision`` on. A watcher can start in the middle of a merged batch."""
         if revision <= self.versions[0][MOD]:
             return self
-        return EventBatch(self.revision, [version for version in self.versions if version[MOD] >= revision])
+        return self._part([version for version in self.versions if version[MOD] >= revision])
 
     def filtered_for(self, watcher: "Watcher") -> "EventBatch":
         """Apply a watcher's filters. Watchers with the same filters share the result."""
@@ -70,9 +78,11 @@ class EventBatch:
         if not any(wanted):
             return self
         if wanted not in self._filtered:
-            versions = watcher.select(self.versions)
-            self._filtered[wanted] = EventBatch(self.revision, versions, is_shared=self.is_shared)
+            self._filtered[wanted] = self._part(watcher.select(self.versions))
         return self._filtered[wanted]
+
+    def _part(self, versions: list[Version]) -> "EventBatch":
+        return EventBatch(self.revision, versions, is_shared=self.is_shared, late_bytes=self.late_bytes)
 
 
 class Watcher(ABC):
@@ -138,21 +148,16 @@ class _Group:
         self.prev_kv_watchers = 0
 
     def recipients(self) -> Iterator[Watcher]:
-        """Yield the watchers that the group has when the first is requested. The group may then change."""
+        """Yield the watchers from a copy. It is made when their delivery begins, so that few copies exist."""
         yield from list(self.watchers)
 
 
 class _Delivery(NamedTuple):
-    """A batch, and the watchers that have yet to receive it.
-
-    ``first_revision`` begins the revisions that were merged for all ranges; this range's may begin later.
-    Each watcher takes ``cost`` from the budget of a step.
-    """
+    """A batch, the watchers that have yet to receive it, and the first revision of its round."""
 
     first_revision: int
     changes: EventBatch
     watchers: Iterator[Watcher]
-    cost: int
 
 
 _NO_GROUPS: Final[list[_Group]] = []
@@ -180,7 +185,7 @@ class Watches:
         self._ranges: IntervalIndex[_Group] = IntervalIndex()
         self._seen = self._store.revision
         self._position = (self._seen + 1, 0)
-        self._gathered: Changes[_Group] = {}  # of the revision that is being scanned
+        self._gathered: dict[_Group, list[Version]] = {}  # the changes of the revision being scanned
         self._pending: deque[_Delivery] = deque()
         self._is_late = False
         self._unpin: Callable[[], None] = not_pinned
@@ -191,7 +196,7 @@ class Watches:
         return self._synced
 
     @property
-    def late(self) -> int:
+    def late_watchers(self) -> int:
         """The number of synced watchers while delivery is late, and otherwise 0."""
         return self._synced if self._is_late else 0
 
@@ -306,68 +311,77 @@ class Watches:
     def step(self, budget: int = WATCH_STEP_SIZE) -> bool:
         """Deliver one slice of new changes to the synced watchers. Return True while more remains.
 
-        A slice scans about ``budget`` changes or delivers that many replies.
+        A slice delivers replies that cost about ``budget``. If none are left, it scans up to ``budget`` more
+        changes. A smaller scan would leave fewer revisions to merge.
         """
         self._follow()
         unused = self._deliver_pending(budget)
         if unused > 0 and self._synced:
-            self._queue(self._scan(budget))
+            self._enqueue(self._scan(budget))
             self._deliver_pending(unused)
         if self.behind:
             return True
         self._is_late = False
         return False
 
-    def _scan(self, budget: int) -> list[Changes[_Group]]:
-        """Return the next whole revisions that touch a watched range.
+    def _scan(self, budget: int) -> list[Round[_Group]]:
+        """Scan up to ``budget`` changes, and return a round for each whole revision that is watched.
 
-        It reads at most ``budget`` changes, and stops earlier if they touch that many ranges.
+        A change that lies in several watched ranges counts once for each.
         """
         store = self._store
         batch = store.table.changes.read(self._position, store.revision, budget)
-        revisions = []
+        rounds = []
         remaining = budget
         for version in batch:
             if version[MOD] != self._seen:
-                remaining -= len(self._gathered)
-                revisions.append(self._take_gathered())
+                rounds.append(self._close_revision())
                 if remaining <= 0:
                     self._position = (version[MOD], 0)
                     break
                 self._seen = version[MOD]
             for group in self._groups_at(version[KEY]):
                 self._gathered.setdefault(group, []).append(version)
+                remaining -= 1
         else:
             if len(batch) == budget:
                 # the rest of this revision may follow
                 self._position = (batch[-1][MOD], batch[-1][SUB] + 1)
             else:
-                revisions.append(self._take_gathered())
+                rounds.append(self._close_revision())
                 self._seen = store.revision
                 self._position = (self._seen + 1, 0)
         self._pin()
-        return [revision for revision in revisions if revision]
+        return [one for one in rounds if one.changes]
 
     def _groups_at(self, key: bytes) -> list[_Group]:
         groups = self._ranges.containing(key) if self._ranges else _NO_GROUPS
         group = self._keys.get(key)
         return groups if group is None else [*groups, group]
 
-    def _take_gathered(self) -> Changes[_Group]:
+    def _close_revision(self) -> Round[_Group]:
         gathered, self._gathered = self._gathered, {}
-        return gathered
+        return Round(self._seen, gathered)
 
-    def _queue(self, revisions: list[Changes[_Group]]) -> None:
-        """Queue the replies of scanned revisions: one for each revision and range, or fewer if late."""
+    def _enqueue(self, rounds: list[Round[_Group]]) -> None:
+        """Make the replies of scanned revisions pending, after merging them if delivery is late."""
+        self._is_late = self._is_too_much(rounds)
+        if self._is_late and len(rounds) > 1:
+            rounds = merge(rounds, self._reply_bytes)
+        for one in rounds:
+            for group, versions in one.changes.items():
+                is_shared, size = len(group.watchers) > 1, one.sizes.get(group, 0)
+                changes = EventBatch(versions[-1][MOD], versions, is_shared=is_shared, late_bytes=size)
+                self._pending.append(_Delivery(one.first_revision, changes, group.recipients()))
+
+    def _is_too_much(self, rounds: list[Round[_Group]]) -> bool:
+        """Return whether the waiting revisions make delivery late. A single one never does.
+
+        A revision that is not scanned yet is taken to need one reply.
+        """
         unscanned = self._store.revision - self._seen
-        replies = sum(len(group.watchers) for revision in revisions for group in revision)
-        self._is_late = len(revisions) + unscanned > 1 and replies + unscanned > MAX_WAITING_REPLIES
-        for changes in merge(revisions, self._reply_bytes) if self._is_late else revisions:
-            first_revision = min(versions[0][MOD] for versions in changes.values())
-            for group, versions in changes.items():
-                batch = EventBatch(versions[-1][MOD], versions, is_shared=len(group.watchers) > 1)
-                cost = 1 + self._reply_bytes(group, versions) // REPLY_COST_BYTES if self._is_late else 1
-                self._pending.append(_Delivery(first_revision, batch, group.recipients(), cost))
+        replies = unscanned + sum(len(group.watchers) for one in rounds for group in one.changes)
+        return replies > MAX_WAITING_REPLIES and len(rounds) + unscanned > 1
 
     def _reply_bytes(self, group: _Group, versions: list[Version]) -> int:
         return reply_bytes(self._store, versions, prev_kv=group.prev_kv_watchers > 0)
@@ -375,7 +389,8 @@ class Watches:
     def _deliver_pending(self, budget: int) -> int:
         """Deliver pending replies that cost about ``budget``, and return the unused budget."""
         while self._pending and budget > 0:
-            _, changes, watchers, cost = self._pending[0]
+            _, changes, watchers = self._pending[0]
+            cost = changes.cost
             count = ceil(budget / cost)
             some = list(islice(watchers, count))
             for watcher in some:
