@@ -51,6 +51,7 @@ async def test_one_more_revision_merges_them_all_into_a_shared_reply(node):
     assert revisions_by_reply(first) == [revisions]
     assert first.waiting[0].revision == revisions[-1]
     assert first.waiting[0] is last.waiting[0]
+    assert not node.watches.late_watchers, "delivery has caught up"
 
 
 async def test_a_bystander_waits_for_few_steps_behind_a_busy_prefix(node):
