@@ -6,6 +6,7 @@
 import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from raftkv.lab.cluster.errors import command_hint, command_hints
 from raftkv.lab.cluster.layout import DEFAULT_PORTS, Layout, MemberPlace, default_root, names_of
@@ -15,6 +16,9 @@ from raftkv.lab.cluster.serving import is_data_in_use, serving_pid
 from raftkv.lab.cluster.status import ListedMember, needs_login
 from raftkv.platform import console
 from raftkv.platform.processes import port_holder
+
+if TYPE_CHECKING:
+    from raftkv.lab.cluster.survivors import Survivor
 
 MAX_OTHER_CLUSTERS = 3
 """How many of a user's other clusters a message names."""
@@ -111,14 +115,7 @@ def for_stopped_member(layout: Layout, member: MemberPlace, listed: Sequence[Lis
     if has_never_joined and any(one.name for one in listed):
         return _for_added_member(layout, member, listed)
 
-    voter_urls = [one.peer_url for one in listed if not one.is_learner]
-    voters = [one for one in layout.members if one.peer_url in voter_urls or not listed]
-    survivors = [one for one in voters if layout.has_data(one)]
-    if voters and len(survivors) <= len(voters) // 2:
-        return _for_lost_majority(layout)
-    steps = [f"restart {one.name}" for one in survivors if not serving_pid(layout, one)]
-    steps += _replacing(outside, as_root=_has_authentication(layout, survivors))
-    return f"replace {names_of(outside)}: {commands(steps)}"
+    return _for_replacement(layout, outside, listed)
 
 
 def _is_outside(layout: Layout, member: MemberPlace, listed: Sequence[ListedMember]) -> bool:
@@ -137,13 +134,33 @@ def _for_added_member(layout: Layout, member: MemberPlace, listed: Sequence[List
     return f"the cluster is waiting for it, so {old_data}let it join: {command_hint(words)}"
 
 
-def _for_lost_majority(layout: Layout) -> str:
-    """Return how to recover from the newest log. Any member with data may have it, even a learner."""
+def _for_replacement(layout: Layout, outside: Sequence[MemberPlace], listed: Sequence[ListedMember]) -> str:
+    """Return how to replace members, or how to recover if too few voters are left for that."""
     from raftkv.lab.cluster.survivors import read_survivors  # imports much of the server
 
+    with_data = [one for one in layout.members if layout.has_data(one)]
+    running = [one for one in with_data if serving_pid(layout, one)]
+    # If no member answers, the newest log tells who votes.
+    newest, unreadable = (None, []) if listed else read_survivors(layout, with_data)
+    if listed:
+        voter_urls = [one.peer_url for one in listed if not one.is_learner]
+        voters = [one for one in layout.members if one.peer_url in voter_urls]
+    else:
+        voters = [one for one in layout.members if newest is None or one.peer_url not in newest.learner_urls]
+    survivors = [one for one in voters if one in with_data]
+    if voters and len(survivors) <= len(voters) // 2:
+        if listed:
+            newest, unreadable = read_survivors(layout, with_data)
+        return _for_lost_majority(layout, newest, unreadable)
+    as_root = needs_login(running) if running else newest is not None and newest.needs_login
+    steps = [f"restart {one.name}" for one in survivors if one not in running]
+    return f"replace {names_of(outside)}: {commands([*steps, *_replacing(outside, as_root=as_root)])}"
+
+
+def _for_lost_majority(layout: Layout, newest: "Survivor | None", unreadable: Sequence[str]) -> str:
+    """Return how to recover from the newest log. Any member with data may have it, even a learner."""
     with_data = [member for member in layout.members if layout.has_data(member)]
     lost = [member for member in layout.members if member not in with_data]
-    newest, unreadable = read_survivors(layout, with_data)
     lines = ["too few voters have their data for a majority", *unreadable]
     if lost:
         lines.append(f"if you are restoring a backup, restore it for {names_of(lost)} too, and stop here")
@@ -162,16 +179,6 @@ def _for_lost_majority(layout: Layout) -> str:
     steps += _replacing(others, as_root=newest.needs_login)
     lines.append(f"if the missing data will not come back, make {name} a new cluster: {commands(steps)}")
     return "\n".join(lines)
-
-
-def _has_authentication(layout: Layout, members: Sequence[MemberPlace]) -> bool:
-    """Return whether authentication is enabled, by a running member or else by the first one's data."""
-    if running := [member for member in members if serving_pid(layout, member)]:
-        return needs_login(running)
-    from raftkv.lab.cluster.survivors import read_survivors  # imports much of the server
-
-    stored, _unreadable = read_survivors(layout, members[:1])
-    return stored is not None and stored.needs_login
 
 
 def for_core_without_snapshots(layout: Layout) -> str:

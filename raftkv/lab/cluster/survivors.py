@@ -13,11 +13,12 @@ from raftkv.server.storage.disk import ReadOnlyDisk
 
 
 class Survivor(NamedTuple):
-    """A member with the term and index of its last entry, and whether authentication is enabled after it."""
+    """A member with the term and index of its last entry, and the state after that entry."""
 
     member: MemberPlace
     last_entry: tuple[int, int]
     needs_login: bool
+    learner_urls: list[str]
 
 
 def read_survivors(layout: Layout, members: Sequence[MemberPlace]) -> tuple[Survivor | None, list[str]]:
@@ -37,4 +38,5 @@ def read_survivors(layout: Layout, members: Sequence[MemberPlace]) -> tuple[Surv
 async def _read(member: MemberPlace, directory: DataDir) -> Survivor:
     async with aclosing(ReadOnlyDisk()) as disk:
         machine, last = replay_log(directory, await read_member(disk, directory, directory.wal))
-    return Survivor(member, (last.term, last.index), machine.auth.enabled)
+    learner_urls = [url for one in machine.membership.members() if one.is_learner for url in one.peer_urls]
+    return Survivor(member, (last.term, last.index), machine.auth.enabled, learner_urls)

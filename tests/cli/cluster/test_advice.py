@@ -93,6 +93,19 @@ def test_advice_for_a_lost_majority_recovers_from_a_learner_that_is_ahead(comman
 
 
 @pytest.mark.e2e
+def test_a_lost_learner_does_not_cost_a_stopped_cluster_its_majority(command):
+    must(command, "add")
+    lose(command, "n4")
+    must(command, "member", "remove", "n4")
+    must(command, "member", "add", "n4", "--peer-urls", load(command.root).member("n4").peer_url, "--learner")
+    must(command, "down")
+    shutil.rmtree(command.root / "n3" / "data")
+    assert "--force-new-cluster" not in command("doctor").stdout + command("up").stderr
+    follow(command, "its data is missing")
+    assert must(command, "get", "colour") == "colour\nred\n"
+
+
+@pytest.mark.e2e
 def test_advice_includes_the_login_that_its_commands_need(command):
     for line in ("user add root:r", "auth enable"):
         must(command, *line.split())
