@@ -10,7 +10,7 @@ from random import Random
 from raftkv.lab.sim.api.generate import API, generate_dense_operations
 from raftkv.lab.sim.scenario import Conditions, DiskSpeed, Fault, Heal, Operation, Scenario
 from raftkv.lab.sim.search.patterns.pairs import short_retention
-from raftkv.lab.sim.world.limits import LIMITS, draw_limits, draw_merging
+from raftkv.lab.sim.world.limits import LIMITS, MERGING_LIMITS, draw_limits, draw_merging
 
 SECONDS = 7.0
 """Length of the dense part of the safety phase."""
@@ -22,7 +22,9 @@ STATE_LIMITS = (
     *(
         name
         for name, limit in LIMITS.items()
-        if limit.constants.startswith(("state.", "service.")) and not limit.replicated
+        if limit.constants.startswith(("state.", "service."))
+        and not limit.replicated
+        and name not in MERGING_LIMITS
     ),
     *("slice-keys", "compaction-revisions", "checkpoint-seconds", "watch-queue-bytes"),
     *("snapshot-write-bytes", "snapshot-sync-bytes"),

@@ -23,6 +23,9 @@ SHARES = (0.1, 0.25, 0.25, 0.6)
 MERGING_SHARE = 0.5
 """The fraction of seeds with the options of ``draw_merging``."""
 
+MERGING_LIMITS = ("watch-waiting-replies", "merged-bytes", "large-revision-changes", "late-replies-per-place")
+"""The limits that matter only when watches are late."""
+
 
 class Limit(NamedTuple):
     """A limit, and the small ``values`` that seeds use for it.
@@ -178,8 +181,11 @@ def draw_merging(seed: int) -> dict[str, str]:
 
     Delivery takes no virtual time, so it would otherwise hardly ever be late.
     """
-    is_merging = Random(f"{seed}:merging").random() < MERGING_SHARE
-    return {"late-watches": "true", "watch-waiting-replies": "1"} if is_merging else {}
+    random = Random(f"{seed}:merging")
+    if random.random() >= MERGING_SHARE:
+        return {}
+    drawn = {name: value for name, value in draw_limits(random, {}).items() if name in MERGING_LIMITS}
+    return {"late-watches": "true", "watch-waiting-replies": "1"} | drawn
 
 
 def limits_in(options: Mapping[str, str]) -> dict[str, int]:
