@@ -190,6 +190,14 @@ def test_the_front_pages_cluster_recovers_from_any_clicks():
             assert result["isAnswered"] == has_majority(clicked[:count]), clicked[:count]
 
 
+@pytest.mark.slow
+def test_the_front_pages_cluster_outlasts_repeated_split_votes():
+    *_, result = play_clicks(["n3", "n3", "n2", "n1", "n1", "n2", "n2", "n3", "n2", "n3", "n1"], ())
+    elections = [frame for frame in result["film"]["frames"] if "an election" in " ".join(frame["news"])]
+    assert len(elections) >= 4, "these clicks no longer lead to four split votes"
+    assert result["isAnswered"]
+
+
 def test_each_line_of_exercise_0_has_the_frame_in_which_it_happens():
     trace = record_trace(lessons()[0])
     moves = [trace["film"]["frames"][line["position"]]["move"] for line in trace["lines"]]

@@ -56,6 +56,8 @@ class FrontCluster:
     def _let_time_pass(self) -> None:
         if len(self.scene.group.running()) > 1:
             self.scene.require("wait")
+            while not self.scene.moment.leaders:  # split votes can outlast a wait
+                self.scene.require("wait")
         else:
             self.scene.play(f"tick all {TICKS_WITHOUT_MAJORITY}")
             self.scene.play("deliver all")
