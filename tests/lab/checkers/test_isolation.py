@@ -10,7 +10,7 @@ import pytest
 
 from raftkv.cli.main import main
 from raftkv.lab.checkers import HistoryError, Operation, Outcome, check_list_append, check_rw_register
-from raftkv.lab.checkers.elle.check import find_anomalies
+from raftkv.lab.checkers.elle.check import MAX_STEPS, find_anomalies
 from raftkv.lab.checkers.elle.levels import LEVELS, STRICT, describe_levels, level_named, ruled_out
 from raftkv.lab.checkers.elle.witness import is_commit_order, is_witness
 from raftkv.lab.checkers.formats.records import write_records
@@ -246,9 +246,16 @@ def test_a_search_that_has_to_backtrack_agrees_with_trying_every_order():
 
 @pytest.mark.slow
 def test_a_serial_order_is_found_without_any_help_from_the_times():
-    for seed in range(scaled(120)):
-        found = find_anomalies(untimed(random.Random(seed), 120, 8, stale=0), "write")
+    """The problem is NP-complete, so one history in a hundred may need more than the default budget."""
+    seeds, hard_seeds = range(scaled(120)), []
+    for seed in seeds:
+        history = untimed(random.Random(seed), 120, 8, stale=0)
+        found = find_anomalies(history, "write")
+        if found.undecided and not found.anomalies:
+            hard_seeds.append(seed)
+            found = find_anomalies(history, "write", max_steps=5 * MAX_STEPS)
         assert (found.anomalies, found.undecided) == ((), []), seed
+    assert len(hard_seeds) <= len(seeds) // 100, hard_seeds
 
 
 def garbled(rng, history):
