@@ -59,6 +59,10 @@ STATUS_NEEDS_ROOT = range(28, 32)
 PROGRESS_OVERTAKES_SINCE = 8
 """From this release on, etcd may answer a progress request before an earlier request on the same stream."""
 
+LOSES_RECREATED_KEYS_SINCE = 16
+"""From this release on, a compaction at the revision of a txn that deleted a key and put it again loses the
+key, and etcd exits at the next read of it (etcd issue 22376)."""
+
 
 @cache
 def version() -> str:

@@ -1,6 +1,7 @@
 """Hypothesis sends generated request sequences to etcd and to raftkv, and shrinks any difference."""
 
 import re
+from contextlib import closing, nullcontext
 from typing import Any, ClassVar
 
 import pytest
@@ -11,9 +12,10 @@ from hypothesis.stateful import RuleBasedStateMachine, precondition, rule, run_s
 from tests.differential.calls import ALL, call, coded
 from tests.differential.cases.watch import create, watching
 from tests.differential.over_grpc import OverGrpc
+from tests.differential.reference import LOSES_RECREATED_KEYS_SINCE, patch
 from tests.differential.report import differences
 from tests.differential.steps import Drop, Open, ReadUntil, Step, case
-from tests.differential.systems import Pair, Run, Seen
+from tests.differential.systems import Pair, Run, Seen, pair
 
 pytestmark = pytest.mark.e2e
 
@@ -89,6 +91,13 @@ def nested(inner: st.SearchStrategy[Any]) -> st.SearchStrategy[Any]:
 TXNS = txns_of(st.recursive(OPS, nested, max_leaves=5))
 
 
+def revision_of(answer: Seen) -> int:
+    """Return the revision in a response's header, relative to the start of the example."""
+    found = re.search(r'"revision":"r\+(\d+)"', answer.body)
+    assert found is not None, answer
+    return int(found[1])
+
+
 class BothAlike(RuleBasedStateMachine):
     """A state machine that checks that both systems respond alike to every request."""
 
@@ -99,6 +108,8 @@ class BothAlike(RuleBasedStateMachine):
         self.runs = [Run(system, fresh=False) for system in self.pair]
         self.compacted = -1
         """The last compact revision, relative to the start of the example."""
+        self.fatal_revisions: set[str] = set()
+        """The revisions at which a compaction could make etcd lose a key, and then exit."""
         self.watched: str | None = None
         """The first key of the watch that is open."""
 
@@ -125,10 +136,16 @@ class BothAlike(RuleBasedStateMachine):
 
     @rule(body=TXNS)
     def txn(self, body: dict[str, Any]) -> None:
-        self.send("kv/txn", body)
+        answer = self.send("kv/txn", body)
+        assert answer is not None
+        may_recreate = '"deleted":' in answer.body and '"response_put":' in answer.body
+        if may_recreate and patch() >= LOSES_RECREATED_KEYS_SINCE:
+            self.fatal_revisions.add(f"@{{r+{revision_of(answer)}}}")
 
     @rule(revision=REVISIONS, physical=BOOLS)
     def compact(self, revision: str, physical: bool) -> None:
+        if revision in self.fatal_revisions:
+            return
         answer = self.send("kv/compaction", {"revision": revision, "physical": physical})
         if answer is not None and answer.status == 200:
             self.compacted = int(revision.strip("@{r+}"))
@@ -173,9 +190,7 @@ class BothAlike(RuleBasedStateMachine):
         """Write a key; return its revision relative to the start of the example."""
         answer = self.send("kv/put", coded({"key": key}))
         assert answer is not None
-        found = re.search(r'"revision":"r\+(\d+)"', answer.body)
-        assert found is not None, answer
-        return int(found[1])
+        return revision_of(answer)
 
     @rule(revision=REVISIONS)
     def read_all(self, revision: str) -> None:
@@ -199,8 +214,22 @@ def test_generated_sequences_match_etcd_over_grpc(shared: Pair, long: bool) -> N
             system.close()
 
 
-def check(pair: Pair, *, long: bool) -> None:
-    BothAlike.pair = pair
+@pytest.mark.parametrize(
+    "connect", [nullcontext, lambda system: closing(OverGrpc(system))], ids=["json", "grpc"]
+)
+def test_a_sequence_that_compacts_at_a_recreated_key_does_not_end_etcd(connect, tmp_path) -> None:
+    with pair(tmp_path) as both, connect(both.etcd) as etcd, connect(both.raftkv) as raftkv:
+        BothAlike.pair = Pair(etcd, raftkv)
+        sequence = BothAlike()
+        delete_all = {"request_delete_range": coded({"key": ALL, "range_end": ALL})}
+        sequence.put(coded({"key": "a"}))
+        sequence.txn({"success": [delete_all, {"request_put": coded({"key": "a"})}]})
+        sequence.compact("@{r+2}", physical=True)
+        sequence.range(coded({"key": "a"}))
+
+
+def check(systems: Pair, *, long: bool) -> None:
+    BothAlike.pair = systems
     run_state_machine_as_test(
         BothAlike,
         settings=settings(

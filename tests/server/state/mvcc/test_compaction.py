@@ -111,6 +111,14 @@ def test_a_key_changed_twice_in_one_revision_is_compacted_to_its_last_state() ->
     assert kept(store) == 1
 
 
+def test_a_key_that_is_recreated_in_the_compact_revision_keeps_its_new_version() -> None:
+    store = store_with(b"a")
+    store.txn(TxnRequest(success=[delete(b"a", b"\x00"), put(b"a", b"new")]))
+    compact(store, 3)
+    assert [(kv.value, kv.version) for kv in store.range(RangeRequest(b"a")).kvs] == [(b"new", 1)]
+    assert kept(store) == 1
+
+
 def test_the_change_log_keeps_all_changes_at_the_compact_revision() -> None:
     """No read needs a tombstone at that revision, but a watch that starts there must see it."""
     store = store_with(b"a", b"b")
