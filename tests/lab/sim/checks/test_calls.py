@@ -294,6 +294,23 @@ def test_checkpoint_may_wait_behind_leases_that_are_then_revoked():
     assert result.passed, f"{result.check}: {result.detail}"
 
 
+TWO_PAUSES = """# raftkv scenario 1
+nodes 5
+seed 3100639
+workload api
+at 0.1 pause n3 for 1.9
+at 1.2 c162 via n3 txn success{ request_delete_range{ key=a } } timeout=50ms
+at 1.3 when writing skip 4 pause it for 0.8
+at 1.3 c2 via n1 put key=a
+heal at 2.3 with n1 n2 n3 n4 n5
+"""
+
+
+def test_a_call_may_outlast_its_timeout_if_its_member_resumes_and_is_paused_again_at_once():
+    result = run_scenario(parse_scenario(TWO_PAUSES))
+    assert result.passed, f"{result.check}: {result.detail}"
+
+
 def test_stream_with_a_new_token_waits_out_a_short_time_without_a_leader(monkeypatch):
     had_leader, caller_of = [], Routes.caller_of
 

@@ -50,6 +50,7 @@ class CallOptionsCheck(StepCheck):
 
     def start(self) -> None:
         self._ages: dict[ClientStream, _Age] = {}
+        self._ticked_at = -inf
         on(self.probe.connection, "opened", self._opened)
         on(self.probe.connection, "closed", self._closed)
 
@@ -66,6 +67,10 @@ class CallOptionsCheck(StepCheck):
 
     def ticked(self) -> None:
         """Age each open call by a tick. Fail if its timeout or "require leader" should have ended it."""
+        now = self.probe.local_time()
+        if abs(now - self._ticked_at) < ROUNDING_SECONDS:
+            return  # after a pause, a member ticks twice in one instant
+        self._ticked_at = now
         for stream, age in self._ages.items():
             age.ticks += 1
             age.leaderless_ticks = 0 if self.node.has_leader else age.leaderless_ticks + 1
