@@ -136,16 +136,19 @@ TIMED = [
 class Rounds(FaultSchedule):
     """Each kind of fault once in each round, in random order. The cluster usually recovers in between."""
 
-    rounds = 1
+    def __init__(self, system, kinds, traffic, seed, *, rounds, facts):
+        super().__init__(system, kinds, traffic, seed)
+        self._rounds, self._facts = rounds, facts
 
     async def run(self, seconds):
         random, self._end = self._random, inf
-        for _ in range(self.rounds):
+        for _ in range(self._rounds):
             for kind in random.sample(self.kinds, len(self.kinds)):
                 await self._run_fault(kind, 1.0)
                 if random.random() < 0.7:
                     await self._system.heal()
         await self._system.heal()
+        self._facts["time"] = self._system.clock()  # the verdict and the report cover this much of the run
 
 
 class Files:
@@ -196,10 +199,9 @@ async def run(out, rounds, seed, *, check_rules=False):
     options = RunOptions("raftkv", 3, "kv", "kill,compact", 1.0, seed, out, clients=12)
     parts = components(system, options)
     kinds = [*TIMED, *(kind for kind in KINDS if kind.name in ("kill-majority", "compact"))]
-    nemesis = Rounds(system, kinds, parts.clients.traffic, seed)
-    nemesis.rounds = rounds
     facts = {"clients": parts.clients.count, "kinds": [[kind.name, kind.group] for kind in kinds]}
     chaos = Run(parts._replace(checks=(*parts.checks, Files(system))), Record(run_facts(options) | facts))
+    nemesis = Rounds(system, kinds, parts.clients.traffic, seed, rounds=rounds, facts=chaos.record.facts)
     make_run_directory(out)
     await chaos.run_into(out, chaos.under_faults(nemesis, lambda progress: None))
     return chaos.record, [kind.name for kind in nemesis.missed()]

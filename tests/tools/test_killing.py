@@ -14,5 +14,6 @@ async def test_kills_during_snapshots_and_recovery_lose_nothing(tmp_path):
     record, missed = await run(tmp_path / "run", rounds=1, seed=7)
     assert record.error == ""
     assert any(one.model == "mvcc-kv" and one.operations > 3 * SNAPSHOT_COUNT for one in record.findings)
+    assert record.figures["seconds"] >= record.faults[-1].ended, "the verdict ignores a part of the run"
     assert not {"kill-writing", "kill-receiving"} & set(missed)
     assert [one.verdict.reason for one in record.findings if one.verdict.validity is not Validity.VALID] == []
