@@ -29,6 +29,7 @@ from raftkv.schema.lease import (
     LeaseRevokeRequest,
     LeaseTimeToLiveRequest,
 )
+from raftkv.schema.maintenance import AlarmType
 from raftkv.server.node.node import Node
 
 SAMPLE_SECONDS = 0.25
@@ -144,6 +145,7 @@ class Availability(Listener):
         self._pre_voted: dict[int, float] = {}  # by term: when the first pre-vote for it was granted
         self._timeout_now: dict[int, float] = {}  # by term: when the first TimeoutNow was sent
         self._transfer_requested = -inf
+        self._corrupt_at = -inf  # the last sample at which the leader had the CORRUPT alarm
         self._idle_rejections = 0
         self._streams: Counter[Node | None] = Counter()
         self._may_drop_writes = any(name in world.scenario.options for name in DROPPING_LIMITS)
@@ -248,6 +250,8 @@ class Availability(Listener):
                 keeps_up_since={},
                 last_indexes=deque(maxlen=ceil(MAX_LAG_SAMPLES * max(1.0, self._timeout)) + 1),
             )
+        if node.machine.alarms.raised(AlarmType.CORRUPT):
+            self._corrupt_at = now
         leadership.last_indexes.append(states[number].log.last_index)
         members = states[number].configuration.members
         following = [peer for peer in members if peer in states and _follows(states[peer], leadership)]
@@ -522,6 +526,8 @@ class Availability(Listener):
 
     def _has_deadline(self, request: _Request) -> bool:
         """Return whether a healthy quorum must complete a request, in spite of the scenario's limits."""
+        if request.kind is LeaseKeepAliveRequest and request.begun <= self._corrupt_at:
+            return False  # if its lease has expired, it waits for a revocation, which that alarm forbids
         return request.kind is RangeRequest or not self._may_drop_writes
 
     def _check_error(self, request: _Request, call: ApiCall) -> None:

@@ -9,6 +9,7 @@ from raftkv.lab.sim.scenario import Fault
 from raftkv.raft.core import Raft
 from raftkv.server.node.proposals import Waiters
 from raftkv.server.node.read_index import ReadBarrier
+from raftkv.server.node.tasks.lessor import Lessor
 from tests.lab.sim.checks.outages import ISOLATE_N3, run, setting
 from tests.lab.sim.checks.outages import without_step_checks as without_step_checks
 from tests.lab.sim.cluster import SimCluster
@@ -76,6 +77,27 @@ def test_bug_is_found_before_healing(name):
     assert correct.passed, correct.detail
     broken = run(lines, apply)
     assert (broken.check, broken.early) == (check, True), broken.detail
+
+
+def renewal_of_an_expired_lease(*lines):
+    start = ["workload api", "at 1.5 c1 via n1 grant ID=1 TTL=2", "at 6 c2 via n2 keepalive ID=1"]
+    return "; ".join([*start, *lines, "heal at 14 with n1 n2 n3"])
+
+
+CORRUPT = "at {} c1 via n1 alarm action={} memberID=0 alarm=corrupt"
+
+
+@pytest.mark.parametrize("cleared_at", [9.5, 13.5], ids=["answered late", "timed out"])
+def test_a_renewal_may_wait_for_a_revocation_that_the_corrupt_alarm_forbids(cleared_at):
+    alarm = CORRUPT.format(2, "activate"), CORRUPT.format(cleared_at, "deactivate")
+    result = run(renewal_of_an_expired_lease(*alarm))
+    assert result.passed, result.detail
+
+
+def test_a_renewal_has_its_deadline_again_after_the_corrupt_alarm():
+    lines = renewal_of_an_expired_lease(CORRUPT.format(2, "activate"), CORRUPT.format(3, "deactivate"))
+    assert run(lines).passed
+    assert run(lines, setting(Lessor, "_expire", lambda *_: True)).check == "liveness of requests"
 
 
 def test_window_is_counted_only_during_a_fault():
