@@ -51,7 +51,7 @@ T = TypeVar("T")
 LIVENESS_SECONDS = 20.0
 """Seconds that the healed members get to elect a leader, catch up and serve. After that the run fails.
 
-The time for the election grows with an election timeout above one second.
+It grows with an election timeout above one second, as the retries of a correct member do.
 """
 
 FINAL_OPERATIONS_SECONDS = 60.0
@@ -339,9 +339,13 @@ class _Run:
 
     # ---------------------------------------------------------------- liveness
 
+    @property
+    def _liveness_seconds(self) -> float:
+        return LIVENESS_SECONDS * max(1.0, self.world.election_seconds)
+
     async def _liveness_phase(self) -> None:
         """Check that the healed members elect a leader, serve all clients, converge and stay stable."""
-        deadline = self.loop.now + LIVENESS_SECONDS * max(1.0, self.world.election_seconds)
+        deadline = self.loop.now + self._liveness_seconds
         self.clients.serving = lambda: self.healed_voters
         if not await self._comes_true(self._agree_on_leader, deadline):
             raise self._not_live(self._what_is_missing())
@@ -350,7 +354,7 @@ class _Run:
         if self.clients.has_separate_probes:  # the workload has final operations of its own
             await self._finish_workload()
             deadline = max(deadline, self.loop.now)  # their time does not count against convergence
-        deadline += 2 * LIVENESS_SECONDS
+        deadline += 2 * self._liveness_seconds
         if not await self._comes_true(lambda: self._agree_on_leader() and self._have_converged(), deadline):
             raise self._not_live("replication")
         await self._check_stability()
@@ -383,16 +387,16 @@ class _Run:
         an unknown outcome. Earlier ones may: a member that catches up can receive a snapshot in place of the
         request's entry.
         """
-        settled_at = self.loop.now + LIVENESS_SECONDS / 2
+        settled_at = self.loop.now + self._liveness_seconds / 2
         clients = asyncio.gather(*self._client_tasks)
 
         def check_progress() -> None:
             if self.clients.unanswered_at >= settled_at:
                 clients.cancel()
             elif not clients.done():
-                self.loop.call_later(LIVENESS_SECONDS, check_progress)
+                self.loop.call_later(self._liveness_seconds, check_progress)
 
-        self.loop.call_later(LIVENESS_SECONDS, check_progress)
+        self.loop.call_later(self._liveness_seconds, check_progress)
         try:
             await clients
         except asyncio.CancelledError:
@@ -415,10 +419,10 @@ class _Run:
         states = [member.node.status() for member in self.healed_voters if member.node is not None]
         return [(state.leader, state.term) for state in states]
 
-    async def _with_timeout(self, what: str, work: Awaitable[Any], seconds: float = LIVENESS_SECONDS) -> None:
+    async def _with_timeout(self, what: str, work: Awaitable[Any], seconds: float | None = None) -> None:
         """Wait for ``work``. After ``seconds``, fail the check "liveness of ``what``"."""
         try:
-            async with asyncio.timeout(seconds):
+            async with asyncio.timeout(seconds or self._liveness_seconds):
                 await work
         except TimeoutError:
             self._raise_if_failed()

@@ -113,6 +113,31 @@ def test_lost_request_fails_liveness_unless_sent_soon_after_healing(
     assert run_scenario(parse_scenario(text)).check == check
 
 
+LOST_SNAPSHOT_OFFER = """# raftkv scenario 1
+option election-timeout 3000
+option snapshot-count 1
+option tail-entries 1
+at 7 transfer n1
+at 8 cut n1>n3 for 6
+at 8 hold n1>n3 snapshot-offer for 12
+at 12 c1 via n1 put k1 a
+at 12.5 c1 via n1 put k1 b
+at 13 c1 via n1 put k1 c
+at 13.5 snapshot n1
+heal at 20 with n1 n2 n3
+"""
+
+
+@pytest.mark.parametrize(
+    "requests", ["", "at 33 c2 via n3 put k1 d\nat 61 c2 via n1 put k1 e\n"], ids=["idle", "with clients"]
+)
+def test_the_time_to_recover_grows_with_the_election_timeout(requests: str) -> None:
+    """A lost InstallSnapshot is sent again after ten election timeouts, here 30 seconds."""
+    result = run_scenario(parse_scenario(LOST_SNAPSHOT_OFFER + requests))
+    assert result.passed, f"{result.check}: {result.detail}"
+    assert result.simulated > 20 + run.LIVENESS_SECONDS, "n3 no longer waits for the offer"
+
+
 def test_a_faulty_run_counts_its_faults() -> None:
     text = "at 1.5 cut n1>n2 n2>n1 for 1\nat 2 crash n3 all\nat 3.5 start n3"
     scenario = parse_scenario(f"# raftkv scenario 1\nnodes 3\nseed 5\n{text}\nheal at 5 with n1 n2 n3\n")
