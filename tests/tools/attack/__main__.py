@@ -7,8 +7,8 @@ to half a core. Meanwhile 16 honest clients read and write on the leader, reconn
 share is their throughput relative to a baseline in which another process merely uses as much CPU time as the
 attacker; it varies widely on a busy machine.
 
-Each attack runs for K rounds of S seconds (a few need longer rounds), and the baseline as long again; all of
-them take about eight minutes. Missed goals are printed and make the exit status 1.
+Each attack runs for K rounds of S seconds (a few need longer rounds), and the baseline as long again. Missed
+goals are printed and make the exit status 1.
 """
 
 import argparse
