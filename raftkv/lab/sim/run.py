@@ -20,7 +20,7 @@ from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.api.workload import ApiWorkload
 from raftkv.lab.sim.checks import damaged_copies, final
-from raftkv.lab.sim.checks.availability import Availability, promises_availability
+from raftkv.lab.sim.checks.availability import Availability, LostOffers, promises_availability
 from raftkv.lab.sim.checks.coverage import Coverage
 from raftkv.lab.sim.checks.durability import DurabilityCheck
 from raftkv.lab.sim.checks.health import Health
@@ -51,7 +51,8 @@ T = TypeVar("T")
 LIVENESS_SECONDS = 20.0
 """Seconds that the healed members get to elect a leader, catch up and serve. After that the run fails.
 
-It grows with an election timeout above one second, as the retries of a correct member do.
+The time for the election grows with an election timeout above one second. So do the others if an
+InstallSnapshot has been lost, because the leader repeats it only after ten election timeouts.
 """
 
 FINAL_OPERATIONS_SECONDS = 60.0
@@ -184,7 +185,9 @@ class _Run:
             raise scenario.error_at("heal", cause)
         self.coverage = Coverage(world)
         self.snapshots = final.SnapshotRecorder(world)
-        for listener in self._listeners(make):
+        self._lost_offers = LostOffers(world)
+        self._liveness_seconds = LIVENESS_SECONDS
+        for listener in (self._lost_offers, *self._listeners(make)):
             world.subscribe(listener)
         self.result = Result(scenario.seed)
         self._healed: list[Member] = []
@@ -339,13 +342,12 @@ class _Run:
 
     # ---------------------------------------------------------------- liveness
 
-    @property
-    def _liveness_seconds(self) -> float:
-        return LIVENESS_SECONDS * max(1.0, self.world.election_seconds)
-
     async def _liveness_phase(self) -> None:
         """Check that the healed members elect a leader, serve all clients, converge and stay stable."""
-        deadline = self.loop.now + self._liveness_seconds
+        scaled_seconds = LIVENESS_SECONDS * max(1.0, self.world.election_seconds)
+        if self._lost_offers.targets:
+            self._liveness_seconds = scaled_seconds
+        deadline = self.loop.now + scaled_seconds
         self.clients.serving = lambda: self.healed_voters
         if not await self._comes_true(self._agree_on_leader, deadline):
             raise self._not_live(self._what_is_missing())

@@ -131,7 +131,7 @@ heal at 20 with n1 n2 n3
 @pytest.mark.parametrize(
     "requests", ["", "at 33 c2 via n3 put k1 d\nat 61 c2 via n1 put k1 e\n"], ids=["idle", "with clients"]
 )
-def test_the_time_to_recover_grows_with_the_election_timeout(requests: str) -> None:
+def test_a_member_gets_time_to_recover_from_a_lost_snapshot_offer(requests: str) -> None:
     """A lost InstallSnapshot is sent again after ten election timeouts, here 30 seconds."""
     result = run_scenario(parse_scenario(LOST_SNAPSHOT_OFFER + requests))
     assert result.passed, f"{result.check}: {result.detail}"

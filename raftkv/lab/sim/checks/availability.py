@@ -20,7 +20,7 @@ from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.members import MAX_DRIFT, NOT_HEALED, Member
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import NO_NODE, Message, Part, Role, Status
-from raftkv.raft.messages import PreVoteReply, TimeoutNow
+from raftkv.raft.messages import InstallSnapshot, PreVoteReply, TimeoutNow
 from raftkv.raft.quorum import is_majority
 from raftkv.schema.kv import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
 from raftkv.schema.lease import (
@@ -128,6 +128,22 @@ class _Leadership:
 def promises_availability(parts: Collection[Part]) -> bool:
     """Return whether these checks apply to a core with the given parts."""
     return all(part in parts for part in REQUIRED_PARTS)
+
+
+class LostOffers(Listener):
+    """The members whose last InstallSnapshot has not arrived, although they were running when it was sent."""
+
+    def __init__(self, world: World) -> None:
+        self._members = world.members
+        self.targets: set[int] = set()
+
+    def sent(self, message: Message) -> None:
+        if type(message) is InstallSnapshot and (target := self._members.get(message.target)) and target.node:
+            self.targets.add(message.target)
+
+    def arrived(self, message: Message) -> None:
+        if type(message) is InstallSnapshot:
+            self.targets.discard(message.target)
 
 
 class Availability(Listener):
