@@ -384,10 +384,9 @@ class _Run:
     async def _await_clients(self) -> None:
         """Wait for the clients to finish, and fail the run if they stop getting answers.
 
-        Long watches can exceed ``LIVENESS_SECONDS``, so this is not a plain timeout. Every
-        ``LIVENESS_SECONDS`` it checks that no request which began at ``settled_at`` or later has ended with
-        an unknown outcome. Earlier ones may: a member that catches up can receive a snapshot in place of the
-        request's entry.
+        Long watches can exceed ``_liveness_seconds``, so this is not a plain timeout. At that interval it
+        checks that no request which began at ``settled_at`` or later has ended with an unknown outcome.
+        Earlier ones may: a member that catches up can receive a snapshot in place of the request's entry.
         """
         settled_at = self.loop.now + self._liveness_seconds / 2
         clients = asyncio.gather(*self._client_tasks)
@@ -422,7 +421,10 @@ class _Run:
         return [(state.leader, state.term) for state in states]
 
     async def _with_timeout(self, what: str, work: Awaitable[Any], seconds: float | None = None) -> None:
-        """Wait for ``work``. After ``seconds``, fail the check "liveness of ``what``"."""
+        """Wait for ``work``. After ``seconds``, fail the check "liveness of ``what``".
+
+        The default is ``_liveness_seconds``.
+        """
         try:
             async with asyncio.timeout(seconds or self._liveness_seconds):
                 await work
