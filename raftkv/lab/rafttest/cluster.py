@@ -32,7 +32,7 @@ from raftkv.lab.invariants.ledger import (
     Ticked,
     TransferAsked,
 )
-from raftkv.lab.invariants.rules import Observer
+from raftkv.lab.invariants.rules import Observer, RuleViolated
 from raftkv.lab.rafttest.describe import (
     describe_configuration,
     describe_entries,
@@ -685,7 +685,11 @@ class CoreCluster:
         except MemberRemoved:
             self._stop_removed(member)
             return False
-        effects = [] if self._is_batching else self._drain(member)
+        try:
+            effects = [] if self._is_batching else self._drain(member)
+        except RuleViolated:  # ``CoreAudit`` has rejected this step, so a report must show it
+            self.tracer.stepped(Step(node, before, event, member.status, (), ()))
+            raise
         sent = (*after, *(message for ready in effects for message in ready.messages))
         step = Step(node, before, event, member.status, tuple(effects), sent)
         self.tracer.stepped(step)

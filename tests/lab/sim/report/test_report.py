@@ -139,6 +139,8 @@ def test_core_only_failure_names_the_step():
         lines = explain_schedule(commands, result)
     assert lines[0] == f"first wrong step, at step {result.step}:"
     assert "RequestVote" in lines[2]
+    assert lines[2].startswith(f"  n{result.facts.members[0]}, ")
+    assert re.search(r"vote n\d -> n\d", lines[3]), "the step shows no second vote"
 
 
 def test_an_election_that_faults_make_impossible_is_blamed_on_them():
