@@ -23,12 +23,19 @@ from tests.tools.digests import compare, differences, digest_of, digests_elsewhe
 
 pytestmark = pytest.mark.slow
 
+PART = 100
+"""The seeds of one test. All 1,000 would take so long that ``cluster.sh`` reports the test as hung."""
 
+LATER_PARTS = [pytest.param(first, marks=pytest.mark.long) for first in range(PART, 1000, PART)]
+
+
+@pytest.mark.xdist_group("determinism")  # each part already uses all cores
+@pytest.mark.parametrize("first", [0, *LATER_PARTS])
 def test_digests_are_equal_across_processes_and_python_versions(
-    long: bool, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    first: int, long: bool, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Each process has its own hash seed."""
-    seeds, short = (range(1000), False) if long else (range(3), True)
+    seeds, short = (range(first, first + PART), False) if long else (range(3), True)
     pythons = [this_python(), this_python(), *(installed_pythons(tmp_path) if long else ())]
     found = compare(seeds, pythons, short=short)
     with capsys.disabled():
