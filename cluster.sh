@@ -7,7 +7,7 @@
 #   ./cluster.sh test                     all checks, and the default tests
 #   ./cluster.sh test --all               all checks and every kind of test
 #       --beyond-default                  with --all: leave out the default tests, if they have just passed
-#   ./cluster.sh test --long              the same, and the long campaigns
+#   ./cluster.sh test --long              the same, and the long tests
 #   ./cluster.sh test PYTEST_ARGUMENTS    only these tests
 set -eu
 
