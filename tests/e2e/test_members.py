@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from raftkv.lab.cluster import free_ports
 from raftkv.lab.cluster.processes import wait_until
 from tests.cli.command import SECONDS
 from tests.e2e.cluster import FAST_HEALTH, Cluster
@@ -120,6 +121,19 @@ def test_a_learner_catches_up_and_is_promoted(cluster: Cluster) -> None:
     cluster.change("promote", {"ID": cluster.ids["n4"]})
     assert wait_until(lambda: put(learner, b"k", b"v").status == 200, SECONDS)
     assert [member.get("isLearner", False) for member in cluster.list()] == [False] * 4
+
+
+def test_a_removed_member_can_be_added_again_at_once(cluster: Cluster) -> None:
+    cluster.new("n1")
+    (port,) = free_ports(1)
+    request = {"peerURLs": [f"http://127.0.0.1:{port}"], "isLearner": True}
+    ids = set()
+    for _ in range(10):
+        added = post(cluster.places["n1"], "/v3/cluster/member/add", request)
+        assert added.status == 200, added
+        ids.add(added.body["member"]["ID"])
+        cluster.change("remove", {"ID": added.body["member"]["ID"]})
+    assert len(ids) == 10
 
 
 def test_a_member_moves_to_another_peer_port(cluster: Cluster) -> None:

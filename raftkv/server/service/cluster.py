@@ -66,9 +66,10 @@ class ClusterService:
         """Add a member; the operator starts it after this call returns.
 
         The id is derived from the peer URLs and the time, so a removed member can rejoin under a new id.
+        etcd takes the time in whole seconds, which repeats the id if the member is added again at once.
         """
         urls = parse_peer_urls(request.peerURLs)
-        new_id = member_id(urls, str(int(self._clock())))
+        new_id = member_id(urls, f"{self._clock():.6f}")
         added = MemberInfo(new_id, "", urls, (), request.isLearner)
         kind = ChangeKind.ADD_LEARNER if request.isLearner else ChangeKind.ADD_VOTER
         members = await self._change(kind, added)

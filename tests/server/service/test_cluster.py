@@ -39,8 +39,8 @@ SHORT = HEALTHY_SECONDS - 1
 
 
 def id_of(*urls: str) -> int:
-    """Return the id that etcd 3.5.1 gives an added member. It does not depend on the cluster token."""
-    return int.from_bytes(sha1("".join([*urls, str(int(NOW))]).encode()).digest()[:8], "big")
+    """Return the id of a member that is added at ``NOW``. It does not depend on the cluster token."""
+    return int.from_bytes(sha1("".join([*urls, "1700000000.900000"]).encode()).digest()[:8], "big")
 
 
 def info(number: int, *, name: str = "", is_learner: bool = False) -> MemberInfo:
@@ -67,6 +67,18 @@ async def test_added_member_has_no_name_and_an_id_from_its_urls_and_the_time(
     assert added.member == Member(id_of(URL, other), "", [URL, other])
     assert added.members == (await cluster.member_list(MemberListRequest())).members
     assert {member.ID for member in added.members} == {MEMBER, id_of(URL, other)}
+
+
+async def test_a_member_that_is_added_again_within_a_second_gets_a_new_id(node: FakeNode) -> None:
+    """The leader would refuse the old id, with "member not found"."""
+    await node.publish()
+    times = iter([NOW, NOW + 0.001])
+    cluster = ClusterService(node, lambda: next(times))  # type: ignore[arg-type]
+    request = MemberAddRequest([URL], isLearner=True)
+    first = await cluster.member_add(request)
+    await cluster.member_remove(MemberRemoveRequest(first.member.ID))
+    second = await cluster.member_add(request)
+    assert second.member.ID != first.member.ID
 
 
 @pytest.mark.parametrize(
