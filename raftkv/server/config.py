@@ -565,7 +565,7 @@ def parse_initial_cluster(text: str) -> dict[str, tuple[str, ...]]:
 def member_id(peer_urls: Iterable[str], token: str) -> int:
     """Return an initial member's id: the first 8 bytes of the SHA-1 of its sorted peer URLs and the token.
 
-    For a member that is added later, the Unix time replaces the token, as in etcd.
+    For a member that is added later, the Unix time to the microsecond replaces the token.
     """
     digest = hashlib.sha1("".join(sorted(peer_urls)).encode() + token.encode(), usedforsecurity=False)
     return int.from_bytes(digest.digest()[:8], "big")
