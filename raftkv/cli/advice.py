@@ -108,7 +108,10 @@ def advice_for(error: Exception) -> str:
         case "NoAnswer":
             return _with_commands("the member may be busy or paused: {status}; or raise --command-timeout")
         case "OutcomeUnknown":
-            return "read the affected keys to see whether the write took effect before you retry it"
+            return (
+                "check whether the write took effect before you retry it: "
+                "read the affected keys, or list the members, users or leases"
+            )
         case "LeaseNotFound":
             return f"it expired, was revoked or never existed; {command_hint('lease list')} lists the leases"
         case "KeyNotFound":

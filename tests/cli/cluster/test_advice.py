@@ -263,6 +263,17 @@ def test_an_old_line_of_a_quoted_log_causes_no_advice():
 
 
 @pytest.mark.e2e
+def test_advice_after_an_unknown_outcome_fits_a_change_of_the_members(command):
+    must(command, "pause", "n1", "n2", "n3")
+    url = f"http://127.0.0.1:{free_ports(1)[0]}"
+    flags = ("--peer-urls", url, "--endpoints", "n1", "--command-timeout", "500ms")
+    done = command("member", "add", "n4", *flags)
+    must(command, "resume", "n1", "n2", "n3")
+    assert done.returncode == Exit.UNKNOWN
+    assert "list the members" in done.stderr
+
+
+@pytest.mark.e2e
 def test_voter_that_never_started_does_not_count_as_running(command):
     url = f"http://127.0.0.1:{free_ports(1)[0]}"
     must(command, "member", "add", "n4", "--peer-urls", url, "--endpoints", "n1")
