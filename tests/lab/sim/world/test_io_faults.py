@@ -14,6 +14,7 @@ from raftkv.lab.sim.search.patterns.disk_calls import ACTIVITIES, crash_points, 
 from raftkv.lab.sim.world.disk import FailedEffect, Failure, PowerLoss, SimDisk
 from raftkv.lab.sim.world.io_faults import CALLS, ERRORS, FILES, IoFaults, file_kind
 from raftkv.server.storage import recovery, snapshots, wal
+from tests.lab.mutation import mutate
 from tests.lab.sim.cluster import SimCluster
 
 SEGMENT = "data/wal/0000000000000001.wal"
@@ -172,6 +173,33 @@ def test_snapshot_that_was_unreadable_once_is_used_at_the_next_start() -> None:
     assert result.marks["SnapshotDamaged"]
 
 
+def test_snapshot_whose_reinstatement_is_lost_in_a_power_loss_is_reinstated_again(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """A start renames the file back but fails to sync that, and the next start uses the file."""
+    scenario = script(
+        "at 0.9 snapshot n1",
+        "at 1 kill n1",
+        "at 1 io-error n1 read snapshot 0 eio",
+        "at 1.1 start n1",
+        "at 1.2 kill n1",
+        "at 1.2 io-error n1 sync-directory snapshot-directory 0 enospc",
+        "at 1.3 start n1",
+        "at 1.5 start n1",
+        "at 3 crash n1 nothing",
+        "at 3.1 start n1",
+    )
+    reinstate, reinstated = snapshots.SnapshotDirectory.reinstate, []
+
+    async def recording(self, ref) -> None:
+        reinstated.append(ref)
+        await reinstate(self, ref)
+
+    monkeypatch.setattr(snapshots.SnapshotDirectory, "reinstate", recording)
+    assert survives(scenario).marks["DiskCallStruck"] == 2
+    assert len(reinstated) == 2
+
+
 def test_member_that_could_not_read_its_only_snapshot_starts_later() -> None:
     lines = [
         "at 3 snapshot n1",
@@ -250,6 +278,14 @@ def test_ignored_short_write_of_a_snapshot_is_found(monkeypatch: pytest.MonkeyPa
     survives(script(*lines))
     monkeypatch.setattr(snapshots.UnpublishedSnapshot, "_write_at", write_at)
     assert not run_scenario(script(*lines)).passed
+
+
+def test_snapshot_whose_name_is_not_synced_is_found_without_a_crash(monkeypatch: pytest.MonkeyPatch) -> None:
+    scenario = script("at 3 snapshot n1")
+    survives(scenario)
+    sync = "await self._disk.sync_directory(self._directory)"
+    mutate(monkeypatch, snapshots.SnapshotDirectory, "publish", sync, "pass")
+    assert run_scenario(scenario).check == "needed file"
 
 
 def test_segments_deleted_newest_first_are_found_by_a_crash_between_two_calls(

@@ -186,7 +186,8 @@ class RecoveryCheck(StepCheck):
             is_set_aside = path + DAMAGED_SUFFIX in disk.names  # after a read error
             if not self.world.applies(FILES, path not in self.member.damaged and not is_set_aside):
                 continue
-            inode = disk.durable_names.get(path)
+            # If a power loss undoes the renaming of a reinstated file, the next start reinstates it again.
+            inode = disk.durable_names.get(path, disk.durable_names.get(path + DAMAGED_SUFFIX))
             is_durable = inode is not None and len(inode.durable) == ref.size and not inode.pending
             if path not in disk.names or not is_durable:
                 state = "not durable" if path in disk.names else "deleted"
