@@ -176,18 +176,27 @@ def test_snapshot_that_was_unreadable_once_is_used_at_the_next_start() -> None:
 def test_snapshot_whose_reinstatement_is_lost_in_a_power_loss_is_reinstated_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """A start renames the file back but fails to sync that, and the next start uses the file."""
+    """A start renames the file back but fails to sync that, and the next start uses the file.
+
+    The log before the snapshot has been deleted, so the members cannot start without it.
+    """
+    faults = [
+        "at 3.6 snapshot {0}",
+        "at 3.8 io-error {0} read snapshot 0 eio for 0.2",
+        "at 3.8 crash-at {0} create snapshot-draft 0 all",
+        "at 3.8 when stopped on {0} io-error it sync-directory snapshot-directory 0 eio",
+        "at 4.6 start {0}",
+        "at 5.5 crash {0} nothing",
+        "at 5.6 start {0}",
+    ]
     scenario = script(
-        "at 0.9 snapshot n1",
-        "at 1 kill n1",
-        "at 1 io-error n1 read snapshot 0 eio",
-        "at 1.1 start n1",
-        "at 1.2 kill n1",
-        "at 1.2 io-error n1 sync-directory snapshot-directory 0 enospc",
-        "at 1.3 start n1",
-        "at 1.5 start n1",
-        "at 3 crash n1 nothing",
-        "at 3.1 start n1",
+        "option kept-snapshots 1",
+        "option tail-entries 1",
+        "at 0.1 kill n3",
+        "at 3.9 start n3",
+        *(fault.format(name) for fault in faults for name in ("n1", "n2")),
+        nodes=3,
+        heal=7,
     )
     reinstate, reinstated = snapshots.SnapshotDirectory.reinstate, []
 
@@ -196,8 +205,8 @@ def test_snapshot_whose_reinstatement_is_lost_in_a_power_loss_is_reinstated_agai
         await reinstate(self, ref)
 
     monkeypatch.setattr(snapshots.SnapshotDirectory, "reinstate", recording)
-    assert survives(scenario).marks["DiskCallStruck"] == 2
-    assert len(reinstated) == 2
+    survives(scenario)
+    assert len(reinstated) == 4  # twice on each member
 
 
 def test_member_that_could_not_read_its_only_snapshot_starts_later() -> None:
