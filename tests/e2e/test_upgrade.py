@@ -67,6 +67,7 @@ KNOWN = {
     "0.9.4": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
     "0.9.5": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
     "0.9.6": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
+    "0.9.7": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
 }
 *_, LATEST = RELEASES
 

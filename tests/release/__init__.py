@@ -30,6 +30,7 @@ RELEASES = {
     "0.9.4": "ce0aee9f",
     "0.9.5": "36d0744e",
     "0.9.6": "e1bf2b16",
+    "0.9.7": "cd359bed",
 }
 """The commit of each released version."""
 

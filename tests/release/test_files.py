@@ -36,6 +36,7 @@ UNCHANGED = {
     "0.9.4": tuple(files.KINDS.keys() - {"course"}),
     "0.9.5": tuple(files.KINDS),
     "0.9.6": tuple(files.KINDS),
+    "0.9.7": tuple(files.KINDS),
 }
 """Kinds of files that have the format of the release before. Only ``--long`` reads both."""
 
