@@ -39,8 +39,8 @@ class BlockingCluster:
     fast. ``flags`` are extra flags for ``raftkv serve``, and ``core`` is its ``--core``. Members are named as
     ``n1`` or ``1``. All processes and files are removed after the block, even if the test process is killed.
 
-    Methods raise ``raftkv.lab.cluster.LocalError``: UnknownMember for a wrong name, MemberDied, with the last
-    log lines, for a member that fails to start, and NotHealthy if there is no leader in time.
+    Methods raise ``raftkv.lab.cluster.LocalError``: UnknownMember for a wrong name, MemberDied, with the
+    cause or its log, for a member that fails to start, and NotHealthy if there is no leader in time.
     """
 
     def __init__(

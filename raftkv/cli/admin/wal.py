@@ -118,7 +118,11 @@ def _summary(found: Inspection) -> dict[str, Any]:
         ],
         "prepared": [segment_name(segment.sequence) for segment in log.unused],
         "snapshots": [
-            {**_snapshot(ref), "damage": _corruption(found.bad_snapshots.get(ref))}
+            {
+                **_snapshot(ref),
+                "damage": _corruption(found.bad_snapshots.get(ref)),
+                "wrongly_marked": ref in found.wrongly_marked,
+            }
             for ref in replay.snapshots
         ],
         "torn": _torn(found),
@@ -206,6 +210,8 @@ def _summary_lines(report: dict[str, Any]) -> Iterator[str]:
     yield "term {term}, vote {vote}, commit {commit}; {starts} boots".format(**report)
     for snapshot in report["snapshots"]:
         yield f"{_snapshot_line(snapshot)}: {_corruption_line(snapshot['damage']) or 'intact'}"
+        if snapshot["wrongly_marked"]:
+            yield "  it was renamed to .damaged after a read error, and the next start renames it back"
     if (torn := report["torn"]) is not None:
         yield "{segment}: torn write of {bytes} bytes at offset {offset}".format(**torn)
         yield "  it was never acknowledged, and the next start truncates it"

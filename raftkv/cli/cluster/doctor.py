@@ -6,9 +6,9 @@ import platform
 import shutil
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from raftkv import __version__
 from raftkv.cli.admin.flags import unknown_variables
@@ -23,12 +23,15 @@ from raftkv.client import Refused
 from raftkv.errors import RaftKvError
 from raftkv.lab.cluster import LocalCluster, NoCluster, advice
 from raftkv.lab.cluster.clients import Clients
-from raftkv.lab.cluster.errors import command_hint
+from raftkv.lab.cluster.errors import command_hint, first_sentence
 from raftkv.lab.cluster.fault_text import in_one_line
 from raftkv.lab.cluster.launcher import tail
-from raftkv.lab.cluster.layout import plan
+from raftkv.lab.cluster.layout import Layout, MemberPlace, plan
 from raftkv.lab.cluster.serving import serving_pid
 from raftkv.lab.cluster.status import needs_login
+
+if TYPE_CHECKING:
+    from raftkv.lab.cluster.diagnosis import Diagnosis
 
 MIN_FREE_BYTES = 1_000_000_000
 """Less free disk space than this is a problem. A member's WAL alone preallocates two 64 MiB segments."""
@@ -87,10 +90,18 @@ def examine(root: Path, clients: Clients) -> Iterator[Finding]:
         return
     status = ClusterStatus(cluster, with_connectivity=True)
     yield from _processes(cluster, status)
-    if len(cluster.stopped_members()) < len(cluster.layout.members):
+    stopped, listed = cluster.stopped_members(), cluster.member_list()
+    explained = [member for member in stopped if cluster.layout.start_failure(member)]
+    if stopped or not all(one.name for one in listed):
+        from raftkv.lab.cluster.diagnosis import Diagnosis  # imports much of the server
+
+        diagnosis = Diagnosis(cluster.layout, listed)
+        explained += diagnosis.causes
+        yield from _absent_members(diagnosis, stopped)
+    if len(stopped) < len(cluster.layout.members):
         yield from _alarms(cluster, status)
         yield from _replication(status)
-    yield from _logs(cluster)
+    yield from _logs(cluster.layout, [member for member in cluster.layout.members if member not in explained])
 
 
 # ---------------------------------------------------------------- this machine
@@ -135,7 +146,7 @@ def _fsync_seconds(directory: Path) -> float:
 
 
 def _processes(cluster: LocalCluster, status: ClusterStatus) -> Iterator[Finding]:
-    """Report each member's process. Stopped members that need the same cure share one finding."""
+    """Report each member's process."""
     layout, stopped = cluster.layout, cluster.stopped_members()
     for member, process, view in zip(layout.members, status.processes, status.view.members, strict=True):
         if process.paused:
@@ -149,20 +160,27 @@ def _processes(cluster: LocalCluster, status: ClusterStatus) -> Iterator[Finding
         elif member not in stopped:
             yield Finding(f"{member.name} is running (pid {process.pid or serving_pid(layout, member)})")
 
-    listed = cluster.member_list() if stopped else []
+
+def _absent_members(diagnosis: "Diagnosis", stopped: Sequence[MemberPlace]) -> Iterator[Finding]:
+    """Report the members that are not running. Those that need the same cure share one finding."""
+    from raftkv.lab.cluster import recovery  # imports much of the server
+
+    layout = diagnosis.layout
     problems_by_cure: dict[str, list[str]] = {}
     for member in stopped:
         problem = f"{member.name} is not running"
-        if layout.has_lost_data(member):
-            problem += ", and its data is missing"
-        if listed and member.peer_url not in [one.peer_url for one in listed]:
-            problem += ", and it is no longer a member"
+        if cause := diagnosis.causes.get(member) or layout.start_failure(member):
+            problem += f": {cause}"
         if taken := advice.taken_ports([member]):
             problem += f", and {taken[0]}"
             cure = advice.for_ports_of_existing_cluster(layout)
         else:
-            cure = advice.for_stopped_member(layout, member, listed)
+            cure = recovery.for_stopped_member(diagnosis, member)
         problems_by_cure.setdefault(cure, []).append(problem)
+    for one in diagnosis.unstarted:
+        problem = f"the member at {one.peer_url} was added but never started"
+        problem += "" if one.is_learner else ", and yet it counts as a voter"
+        problems_by_cure.setdefault(recovery.for_unstarted_member(diagnosis, one), []).append(problem)
     for cure, problems in problems_by_cure.items():
         yield Finding("; ".join(problems), cure)
 
@@ -207,7 +225,8 @@ def _alarms(cluster: LocalCluster, status: ClusterStatus) -> Iterator[Finding]:
     names = {member.member_id: member.name for member in status.view.members}
     if not status.view.leader:
         return  # alarms cannot be read without one, and that is already reported
-    client = cluster.clients.of([cluster.layout.member(status.view.leader)], 2.0)
+    leader = cluster.layout.member(status.view.leader)
+    client = cluster.clients.of([leader], 2.0)
     try:
         alarms, revision = client.alarms(), revision_of(client.status())
     except RaftKvError as error:
@@ -216,7 +235,9 @@ def _alarms(cluster: LocalCluster, status: ClusterStatus) -> Iterator[Finding]:
             text = f"listing alarms needs authentication ({error}); give --user root"
         yield Finding(text, unchecked="the alarms")
         return
-    steps = (f"compaction --physical {revision}", "defrag --cluster", "alarm disarm")
+    steps = [f"compaction --physical {revision}", "defrag --cluster", "alarm disarm"]
+    if alarms and needs_login([leader]):
+        steps = advice.with_login(steps)
     for member, alarm in alarms:
         if alarm == "NOSPACE":
             cure = f"discard the history, unless you just did, and disarm it: {advice.commands(steps)}"
@@ -225,15 +246,15 @@ def _alarms(cluster: LocalCluster, status: ClusterStatus) -> Iterator[Finding]:
         yield Finding(f"alarm {alarm} on {names.get(member, f'{member:x}')} blocks writes", cure)
 
 
-def _logs(cluster: LocalCluster) -> Iterator[Finding]:
-    """Report the last error that each member has logged since it last started."""
-    for member in cluster.layout.members:
+def _logs(layout: Layout, members: Sequence[MemberPlace]) -> Iterator[Finding]:
+    """Report the last error that each of these members has logged since it last started."""
+    for member in members:
         last = ""
-        for line in lines_of(member.name, tail(cluster.layout.log(member), LOG_LINES).lines):
+        for line in lines_of(member.name, tail(layout.log(member), LOG_LINES).lines):
             if ": started as " in line.text:
                 last = ""
             elif " error " in line.text.partition(": ")[0]:
-                last = line.text
+                last = first_sentence(line.text)
         if last:
             yield Finding(
                 f"in the log of {member.name}: {last}", f"see: {command_hint(f'logs {member.name}')}"

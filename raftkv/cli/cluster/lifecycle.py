@@ -122,7 +122,7 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
         settings=given_settings(arguments),
         backup=None if arguments.restore is None else Path(arguments.restore),
     )
-    started = cluster.up()
+    started = cluster.up(keep_majority=True)
     status = ClusterStatus(cluster, with_connectivity=False)
     if arguments.json:
         print_json({"started": started, "page": _live_page_url(cluster), **status.as_json()})

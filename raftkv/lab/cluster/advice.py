@@ -1,24 +1,20 @@
-"""Advice for members whose ports are taken, whose data is gone, or that were removed.
+"""Advice for a cluster that is stopped, whose ports are taken, or that a backup is to replace.
 
-``up``, ``restart``, ``doctor`` and the client commands share it, so that they never disagree.
+``up``, ``restart``, ``doctor`` and the client commands share it, so that they never disagree. The advice for
+members that cannot start is in ``recovery.py``.
 """
 
 import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from raftkv.lab.cluster.errors import command_hint, command_hints
 from raftkv.lab.cluster.layout import DEFAULT_PORTS, Layout, MemberPlace, default_root, names_of
 from raftkv.lab.cluster.ports import is_free, owner
 from raftkv.lab.cluster.processes import running_clusters
 from raftkv.lab.cluster.serving import is_data_in_use, serving_pid
-from raftkv.lab.cluster.status import ListedMember, needs_login
 from raftkv.platform import console
 from raftkv.platform.processes import port_holder
-
-if TYPE_CHECKING:
-    from raftkv.lab.cluster.survivors import Survivor
 
 MAX_OTHER_CLUSTERS = 3
 """How many of a user's other clusters a message names."""
@@ -79,6 +75,8 @@ def for_stopped_cluster(layout: Layout) -> str:
         return "\n".join([stopped, *taken, for_ports_of_existing_cluster(layout)])
     if lost := [member for member in layout.members if layout.has_lost_data(member)]:
         return f"{stopped}, and the data of {names_of(lost)} is missing; see: {command_hint('doctor')}"
+    if failed := [member for member in layout.members if layout.has_failed(member)]:
+        return f"{stopped}, and the last start of {names_of(failed)} failed; see: {command_hint('doctor')}"
     return f"{stopped}; start it with: {command_hint('up')}"
 
 
@@ -95,90 +93,7 @@ def selecting(root: Path) -> str:
     return console.set_variable("RAFTKV_DATA", str(root))
 
 
-# ---------------------------------------------------------------- data and membership
-
-
-def for_stopped_member(layout: Layout, member: MemberPlace, listed: Sequence[ListedMember]) -> str:
-    """Return how to bring back a member that is not running.
-
-    ``listed`` is the membership as a running member reports it, and is empty if none does.
-    """
-    if not any(map(layout.has_data, layout.members)) and layout.has_lost_data(member):
-        return f"restore a backup for each member first, or else {command_hint('up')} starts an empty cluster"
-    outside = [one for one in layout.members if _is_outside(layout, one, listed)]
-    if not outside and not any(serving_pid(layout, one) for one in layout.members):
-        return f"start the cluster with: {command_hint('up')}"
-    if member not in outside:
-        return f"start it with: {command_hint(f'restart {member.name}')}"
-
-    has_never_joined = any(one.peer_url == member.peer_url and not one.name for one in listed)
-    if has_never_joined and any(one.name for one in listed):
-        return _for_added_member(layout, member, listed)
-
-    return _for_replacement(layout, outside, listed)
-
-
-def _is_outside(layout: Layout, member: MemberPlace, listed: Sequence[ListedMember]) -> bool:
-    """Return whether a member lacks the data with which it could take its place in the cluster again."""
-    is_listed = any(one.peer_url == member.peer_url and not one.is_new for one in listed)
-    return layout.has_lost_data(member) or (bool(listed) and not is_listed)
-
-
-def _for_added_member(layout: Layout, member: MemberPlace, listed: Sequence[ListedMember]) -> str:
-    names = {one.peer_url: one.name for one in layout.members}
-    words = f"restart {member.name} --initial-cluster-state existing"
-    if names.keys() != {one.peer_url for one in listed}:
-        peers = sorted(f"{names.get(one.peer_url, one.name)}={one.peer_url}" for one in listed)
-        words += f" --initial-cluster {','.join(peers)}"
-    old_data = f"delete its old data in {layout.data(member)} and " if layout.has_data(member) else ""
-    return f"the cluster is waiting for it, so {old_data}let it join: {command_hint(words)}"
-
-
-def _for_replacement(layout: Layout, outside: Sequence[MemberPlace], listed: Sequence[ListedMember]) -> str:
-    """Return how to replace members, or how to recover if too few voters are left for that."""
-    from raftkv.lab.cluster.survivors import read_survivors  # imports much of the server
-
-    with_data = [one for one in layout.members if layout.has_data(one)]
-    running = [one for one in with_data if serving_pid(layout, one)]
-    # If no member answers, the newest log tells who votes.
-    newest, unreadable = (None, []) if listed else read_survivors(layout, with_data)
-    if listed:
-        voter_urls = [one.peer_url for one in listed if not one.is_learner]
-        voters = [one for one in layout.members if one.peer_url in voter_urls]
-    else:
-        voters = [one for one in layout.members if newest is None or one.peer_url not in newest.learner_urls]
-    survivors = [one for one in voters if one in with_data]
-    if voters and len(survivors) <= len(voters) // 2:
-        if listed:
-            newest, unreadable = read_survivors(layout, with_data)
-        return _for_lost_majority(layout, newest, unreadable)
-    as_root = needs_login(running) if running else newest is not None and newest.needs_login
-    steps = [f"restart {one.name}" for one in survivors if one not in running]
-    return f"replace {names_of(outside)}: {commands([*steps, *_replacing(outside, as_root=as_root)])}"
-
-
-def _for_lost_majority(layout: Layout, newest: "Survivor | None", unreadable: Sequence[str]) -> str:
-    """Return how to recover from the newest log. Any member with data may have it, even a learner."""
-    with_data = [member for member in layout.members if layout.has_data(member)]
-    lost = [member for member in layout.members if member not in with_data]
-    lines = ["too few voters have their data for a majority", *unreadable]
-    if lost:
-        lines.append(f"if you are restoring a backup, restore it for {names_of(lost)} too, and stop here")
-    if newest is None:
-        return "\n".join([*lines, "no member's data can be read: repair it, or restore a backup for each"])
-
-    name = newest.member.name
-    others = [member for member in layout.members if member != newest.member]
-    lines.append(f"the commands below keep only the log of {name}, so acknowledged writes may be lost")
-    # A member ignores the flag unless it has run without it since it was forced or restored.
-    steps = [f"restart {name}", f"restart {name} --force-new-cluster"]
-    if deleted := [member for member in others if member in with_data]:
-        directories = ", ".join(str(layout.data(member)) for member in deleted)
-        lines.append(f"they delete the data of {names_of(deleted)}; first copy it elsewhere: {directories}")
-        steps.insert(0, f"stop {' '.join(member.name for member in deleted)}")
-    steps += _replacing(others, as_root=newest.needs_login)
-    lines.append(f"if the missing data will not come back, make {name} a new cluster: {commands(steps)}")
-    return "\n".join(lines)
+# ---------------------------------------------------------------- cores, backups and lines of commands
 
 
 def for_core_without_snapshots(layout: Layout) -> str:
@@ -228,12 +143,6 @@ def commands_for(layout: Layout, subcommands: Iterable[Sequence[str]], *, to_del
     is_default = default_root(os.environ, Path.cwd()).resolve() == layout.root.resolve()
     directory = [] if is_default and not to_delete else ["--data", layout.temporary or str(layout.root)]
     return commands(console.join([*words, *directory]) for words in subcommands)
-
-
-def _replacing(members: Sequence[MemberPlace], *, as_root: bool) -> list[str]:
-    """Return the subcommands that replace members. ``add`` works only once all of them are removed."""
-    steps = [f"remove {member.name}" for member in members] + ["add"] * len(members)
-    return with_login(steps) if as_root else steps
 
 
 def with_login(subcommands: Sequence[str]) -> list[str]:

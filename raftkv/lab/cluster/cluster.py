@@ -4,7 +4,7 @@ import os
 import shutil
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from raftkv.client import OutcomeUnknown
 from raftkv.errors import NoLeader, RaftKvError
@@ -46,6 +46,9 @@ from raftkv.lab.faults.spec import TOKEN_VARIABLE
 from raftkv.platform.files import DESKTOP_FILES
 from raftkv.platform.processes import Process, start, wait_until
 from raftkv.platform.signals import uninterrupted
+
+if TYPE_CHECKING:
+    from raftkv.lab.cluster.diagnosis import Diagnosis
 
 STOP_SECONDS = 5.0
 START_SECONDS = 30.0
@@ -162,12 +165,12 @@ class LocalCluster:
         cluster._change_options(creation.with_core(wanted, core, core_on).with_flags(settings or {}))
         return cluster
 
-    def up(self, seconds: float = START_SECONDS) -> list[str]:
+    def up(self, seconds: float = START_SECONDS, *, keep_majority: bool = False) -> list[str]:
         """Start the stopped members, wait until all are healthy, and return the names of those started.
 
-        Paused members are resumed. During a partition, members only have to respond. Raises ``PortsInUse`` or
-        ``DataLost`` before starting anything, and ``MemberDied`` or ``NotHealthy`` after stopping the members
-        that this call started.
+        Paused members are resumed. During a partition, members only have to respond. Raises ``PortsInUse``
+        before starting anything, and ``DataLost``, ``MemberDied`` or ``NotHealthy`` after stopping the
+        members that this call started. With ``keep_majority``, the first two leave a majority running.
         """
         with exclusive(self.layout.root), turn_to_start(self.layout.ports, seconds):
             self._settle_move()
@@ -178,27 +181,32 @@ class LocalCluster:
             if not stopped:
                 return []
             self._check_own_ports(stopped)
-            self._check_data(stopped)
+            lost = self._without_data(stopped)
+            if lost and not (keep_majority and self._diagnose().has_majority):
+                raise self._failure(lost)
             started: list[MemberPlace] = []
             try:
                 for member in stopped:
-                    started.append(member)
-                    self._start(member)
-                self._say(f"started {names_of(stopped)}, waiting for a leader")
-                is_partitioned = self._restore_partitions(started, seconds)
-                if not is_partitioned:
-                    self._wait(started, lambda: not_listening(started) or self._why_not_up(), seconds)
+                    if member not in lost:
+                        started.append(member)
+                        self._start(member)
+                if started:
+                    self._say(f"started {names_of(started)}, waiting for a leader")
+                failed = self._wait_until_up(started, lost, seconds, keep_majority=keep_majority)
             except BaseException:
                 self._stop_members(started)
                 raise
+            if failed:
+                raise self._failure(failed)
             return [member.name for member in started]
 
     def up_with_api_server(self, port: int | None = None, flags: Sequence[str] = ()) -> list[str]:
         """Run ``up``, start a kube-apiserver unless one is running, and wait until it is ready.
 
-        Return the names of the processes started. After an error, those are stopped again.
+        Return the names of the processes started. After an error, those are stopped again, unless ``up``
+        has left a majority running.
         """
-        server, started = self.api_server, self.up()
+        server, started = self.api_server, self.up(keep_majority=True)
         members = [self.layout.member(name) for name in started]
         try:
             if not wait_until(lambda: bool(self.look().leader), START_SECONDS, _POLL_SECONDS):
@@ -284,14 +292,10 @@ class LocalCluster:
         with exclusive(self.layout.root):
             self._settle_move()
             # A joining member asks the cluster, which admits it only if it was removed and added again.
-            if flags.get("initial-cluster-state") != "existing":
-                self._check_data([member])
-            others = [one for one in self.layout.members if one != member and self.layout.has_data(one)]
-            if "force-new-cluster" in flags and len(others) > len(self.layout.members) // 2:
-                raise WrongArguments(
-                    f"--force-new-cluster: {names_of(others)} still have their data, and would go on as a "
-                    f"second cluster. Keep them with {command_hint('up')}; or kill them and delete their data"
-                )
+            if flags.get("initial-cluster-state") != "existing" and self._without_data([member]):
+                raise self._failure([member])
+            if "force-new-cluster" in flags:
+                self._check_no_majority_beside(member)
             if self.layout.tls:
                 layouts.make_certificates(self.layout)  # if this fails, the member must keep running
             self._stop_members([member])
@@ -307,8 +311,7 @@ class LocalCluster:
                     return self.is_healthy_soon(name)
                 self._wait([member], lambda: _why_not_ready(member, quorum=quorum), seconds)
             except MemberDied:
-                self._stop_members([member])
-                raise
+                raise self._failure([member], had_flags=bool(flags)) from None
             return quorum
 
     def is_healthy_soon(self, name: str) -> bool:
@@ -429,7 +432,8 @@ class LocalCluster:
         """Drop a member from the layout and delete its directory."""
         members = tuple(other for other in self.layout.members if other != member)
         directory = self.layout.folder(member)
-        self._save(self.layout._replace(members=members, changed=True))
+        have_run = self.layout.have_run - {member.name}
+        self._save(self.layout._replace(members=members, changed=True, have_run=have_run))
         if directory.exists() and not directory.is_symlink():
             shutil.rmtree(directory)
 
@@ -556,6 +560,7 @@ class LocalCluster:
         if directory.is_symlink():
             raise NotOurs(f"{directory} is a symbolic link that raftkv did not create")
         directory.mkdir(mode=0o700, exist_ok=True)
+        self.layout.failure_file(member).unlink(missing_ok=True)
         log = self.layout.log(member)
         if log.exists() and log.stat().st_size > _MAX_LOG_BYTES:
             log.replace(log.with_name("log.1"))
@@ -602,31 +607,56 @@ class LocalCluster:
             f"see: {command_hint('ps')}"
         )
 
-    def _check_data(self, members: Sequence[MemberPlace]) -> None:
-        """Raise ``DataLost`` if one of these members has lost its data while others still have theirs.
+    def _without_data(self, members: Sequence[MemberPlace]) -> list[MemberPlace]:
+        """Return those of ``members`` that have lost their data while others still have theirs.
 
-        If no member has any data, prepare for a new cluster instead.
+        Started empty, such a member could vote twice in one term, and a majority of them would be an empty
+        cluster. If no member has any data, prepare for a new cluster instead.
         """
         layout = self.layout
-        lost = next(filter(layout.has_lost_data, members), None)
-        if not any(map(layout.has_data, layout.members)):
-            if lost is not None or layout.changed:
-                self._say("the data of all members is missing, so the cluster starts empty")
-            if layout.changed:  # there is no cluster left to join, so today's members found one
-                self._save(layout._replace(changed=False))
-            return
-        if lost is None:
-            return
-        listed = self.member_list()
-        lines = [
-            f"the data of {lost.name} is missing from {layout.data(lost)}, and an empty member with that "
-            f"name might vote twice",
-            advice.for_stopped_member(layout, lost, listed),
-        ]
-        if not listed:
-            joining = command_hint(f"restart {lost.name} --initial-cluster-state existing")
-            lines.append(f"or, if you have run `member remove` and `member add` yourself: {joining}")
-        raise DataLost("\n".join(lines))
+        lost = [member for member in members if layout.has_lost_data(member)]
+        if any(map(layout.has_data, layout.members)):
+            return lost
+        if lost or layout.changed:
+            self._say("the data of all members is missing, so the cluster starts empty")
+            # There is no cluster left to join, so today's members found one.
+            self._save(layout._replace(changed=False, have_run=frozenset()))
+            for member in layout.members:
+                layout.answered_file(member).unlink(missing_ok=True)
+        return []
+
+    def _check_no_majority_beside(self, forced: MemberPlace) -> None:
+        """Raise ``WrongArguments`` if the other members could go on without the one that is to be forced."""
+        layout = self.layout
+        others = [member for member in layout.members if member != forced and layout.has_data(member)]
+        if len(others) > len(layout.members) // 2:
+            causes = self._diagnose().causes
+            others = [member for member in others if member not in causes]
+        if len(others) > len(layout.members) // 2:
+            raise WrongArguments(
+                f"--force-new-cluster: {names_of(others)} still have their data, and would go on as a "
+                f"second cluster. Keep them with {command_hint('up')}; or kill them and delete their data"
+            )
+
+    def _diagnose(self) -> "Diagnosis":
+        from raftkv.lab.cluster.diagnosis import Diagnosis  # imports much of the server
+
+        return Diagnosis(self.layout, self.member_list())
+
+    def _failure(self, members: Sequence[MemberPlace], *, had_flags: bool = False) -> LocalError:
+        """Return the error for members that did not start, with each one's cause and the advice."""
+        from raftkv.lab.cluster import recovery  # imports much of the server
+
+        diagnosis = self._diagnose()
+        if had_flags and members[0] not in diagnosis.causes:  # without them, it may well start
+            return MemberDied(recovery.describe_exit(self.layout, members[0]))
+        lines = [recovery.record_failure(diagnosis, member) for member in members]
+        if self.roles().leader:
+            running = [member for member in diagnosis.running if member not in members]
+            lines.append(f"the cluster is running with {names_of(running)}")
+        lines += dict.fromkeys(recovery.for_stopped_member(diagnosis, member) for member in members)
+        kind = DataLost if any(map(self.layout.has_lost_data, members)) else MemberDied
+        return kind("\n".join(lines))
 
     def _check_own_ports(self, members: Sequence[MemberPlace]) -> None:
         creation.check_ports(members, lambda: advice.for_ports_of_existing_cluster(self.layout))
@@ -673,6 +703,44 @@ class LocalCluster:
             self.layout = layouts.load(self.layout.root)
             settle_move(self.layout)
 
+    def _wait_until_up(
+        self,
+        started: Sequence[MemberPlace],
+        lost: Sequence[MemberPlace],
+        seconds: float,
+        *,
+        keep_majority: bool,
+    ) -> list[MemberPlace]:
+        """Wait for the members that ``up`` has started. Return those that have exited, and the ``lost`` ones.
+
+        If the others are no majority, stop the started ones.
+        """
+        alive, failed = list(started), list(lost)
+        while alive:
+            try:
+                if failed:
+                    self._wait_until_responding(alive, seconds)
+                    if not self.has_quorum(alive[0].name):
+                        self._stop_members(alive)
+                        break
+                if not self._restore_partitions(alive, seconds):
+                    self._wait(alive, lambda: not_listening(alive) or self._why_not_up(failed), seconds)
+                break
+            except MemberDied:
+                if not keep_majority:
+                    raise
+                exited = [member for member in alive if self._process(member) is None]
+                self._check_own_ports(exited)  # another program may have taken one just now
+                failed.extend(exited)
+                alive[:] = [member for member in alive if member not in exited]
+        return sorted(failed)
+
+    def _wait_until_responding(self, started: Sequence[MemberPlace], seconds: float) -> None:
+        def unresponsive() -> str:
+            return ", ".join(filter(None, (_why_not_ready(member, quorum=False) for member in started)))
+
+        self._wait(started, unresponsive, seconds)
+
     def _wait(self, started: Sequence[MemberPlace], missing: Callable[[], str], seconds: float) -> None:
         """Wait until ``missing`` returns "". Raises ``MemberDied`` if a started member exits."""
 
@@ -691,19 +759,21 @@ class LocalCluster:
                 raise NotHealthy(self._why_not_healthy(seconds))
         finally:
             self._note("")
-        # From now on, missing data means that a member has lost it; see ``_check_data``.
+        # From now on, missing data means that a member has lost it; see ``_without_data``.
         for member in started:
             self.layout.answered_file(member).touch()
+        names = {member.name for member in started}
+        if not names <= self.layout.have_run:
+            saved = layouts.load(
+                self.layout.root
+            )  # another command may have changed it before this one's turn
+            self._save(saved._replace(have_run=saved.have_run | names))
 
     def _restore_partitions(self, started: Sequence[MemberPlace], seconds: float) -> bool:
         """Reapply active partitions to restarted members, which lost them. Return whether any applies."""
         if not self.layout.chaos:
             return False
-
-        def unresponsive() -> str:
-            return ", ".join(filter(None, (_why_not_ready(member, quorum=False) for member in started)))
-
-        self._wait(started, unresponsive, seconds)
+        self._wait_until_responding(started, seconds)
         return self.faults().restore_cuts([member.name for member in started])
 
     def _change_options(self, wanted: Layout) -> None:
@@ -713,15 +783,19 @@ class LocalCluster:
             with exclusive(self.layout.root):
                 self._save(wanted)
 
-    def _why_not_up(self) -> str:
-        view = self.look()
-        return "" if all(member.is_full for member in view.members) else view.missing
+    def _why_not_up(self, failed: Sequence[MemberPlace]) -> str:
+        """Return why the members other than the ``failed`` ones are not ready, or ""."""
+        names = {member.name for member in failed}
+        view = ClusterView(tuple(member for member in self.look().members if member.name not in names))
+        return "" if all(member.has_alarm for member in view.members) else view.missing
 
     def _why_not_healthy(self, seconds: float) -> str:
         view = self.look()
         lines = [f"  {member.name}: {member.reason}" for member in view.members if member.reason]
         if self.layout.core_on and view.leader and creation.lacks_snapshots(self.layout):
             lines.append(advice.for_core_without_snapshots(self.layout))
+        if not view.leader:
+            lines.append(f"see: {command_hint('doctor')}")
         problem = f"led by {view.leader}" if view.leader else "without a leader"
         return "\n".join([f"the cluster is {problem} and not healthy after {seconds:g} s", *lines])
 
@@ -762,6 +836,6 @@ def _why_not_ready(member: MemberPlace, *, quorum: bool) -> str:
     """Return why a member is not ready, or "". Without a ``quorum`` it only has to respond."""
     view = fetch_member_status(member, _STATUS_SECONDS)
     responds = view.member_id != 0
-    if view.healthy or view.is_full or (responds and not quorum):
+    if view.healthy or view.has_alarm or (responds and not quorum):
         return ""
     return f"{member.name}: {view.reason}"

@@ -51,6 +51,7 @@ def create_from_backup(layout: Layout, path: Path, say: Callable[[str], None]) -
             raise refusal_to_replace(layout, path)
         try:
             backup.write_members(layout)
+            layout = layout._replace(have_run=frozenset(member.name for member in layout.members))
             layouts.save(layout)
         except BaseException:
             with uninterrupted():

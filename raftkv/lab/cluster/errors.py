@@ -23,6 +23,11 @@ def command_hints(*texts: str) -> list[str]:
     return [f"{name} {text}" for text in with_hint_options(texts)]
 
 
+def first_sentence(message: str) -> str:
+    """Return the cause in a member's error message, without the advice for ``serve`` that follows it."""
+    return message.partition(". ")[0]
+
+
 class LocalError(RaftKvError):
     """Base class for errors of the local cluster."""
 
@@ -48,7 +53,7 @@ class PortsInUse(LocalError):
 
 
 class MemberDied(LocalError):
-    """A member exited during startup. The message includes its last log lines."""
+    """A member exited during startup. The message gives the cause, or its last log lines."""
 
 
 class DataLost(LocalError):

@@ -81,7 +81,8 @@ class Layout(NamedTuple):
     raftkv's consensus core on the members in ``core_on``, or on all if that is empty. ``changed`` is true
     once a member has been added or removed. ``temporary`` is the path of the link to a temporary cluster,
     which ``down`` deletes along with the data; it is "" for a permanent cluster. ``tls`` enables TLS for
-    peers and clients.
+    peers and clients. ``have_run`` names the members that must have data, because they have responded
+    once or were restored.
     """
 
     root: Path
@@ -95,6 +96,7 @@ class Layout(NamedTuple):
     changed: bool = False
     temporary: str = ""
     tls: bool = False
+    have_run: frozenset[str] = frozenset()
 
     def folder(self, member: MemberPlace) -> Path:
         """Return the directory that holds all of a member's files."""
@@ -105,20 +107,37 @@ class Layout(NamedTuple):
         return self.folder(member) / "data"
 
     def has_data(self, member: MemberPlace) -> bool:
-        """Return whether the member has written a WAL."""
-        return (self.data(member) / "member").exists()
+        """Return whether the member has any of the files without which it would start as a new one."""
+        directory = self.data(member) / "member"
+        return any(any(directory.glob(pattern)) for pattern in ("wal/*.wal", "snap/*", "raftkv/*"))
 
     def has_lost_data(self, member: MemberPlace) -> bool:
         """Return whether the member once had data, and has none now."""
-        return not self.has_data(member) and self.answered_file(member).exists()
+        has_run = member.name in self.have_run or self.answered_file(member).exists()
+        return has_run and not self.has_data(member)
+
+    def has_failed(self, member: MemberPlace) -> bool:
+        """Return whether starting the member is likely to fail: it did last time, or its data is lost."""
+        return self.failure_file(member).exists() or self.has_lost_data(member)
+
+    def start_failure(self, member: MemberPlace) -> str:
+        """Return why the member's last start failed; "" if it did not, or if its data showed the cause."""
+        try:
+            return self.failure_file(member).read_text(encoding="utf-8", errors="replace")
+        except OSError:
+            return ""
 
     def unsettled_moves(self) -> list[Path]:
         """Return the directories that a move to other ports has left in the members' data directories."""
         return [path for member in self.members for path in self.data(member).glob(f"{MOVE_PREFIX}local-*")]
 
     def answered_file(self, member: MemberPlace) -> Path:
-        """Return the file that marks that the member has once responded, and so must have data."""
+        """Return the file that marks that the member has once responded. Releases before 0.9.8 need it."""
         return self.folder(member) / "answered"
+
+    def failure_file(self, member: MemberPlace) -> Path:
+        """Return the file that exists from a failed start of the member until its next start."""
+        return self.folder(member) / "failed"
 
     def log(self, member: MemberPlace) -> Path:
         """Return the file that receives the member's stdout and stderr."""
@@ -373,6 +392,7 @@ def save(layout: Layout) -> None:
         "changed": layout.changed,
         "temporary": layout.temporary,
         "tls": layout.tls,
+        "have_run": sorted(layout.have_run),
         "members": [
             {name: value for name, value in member._asdict().items() if name != "certs"}
             for member in layout.members
@@ -415,11 +435,23 @@ def load(root: Path) -> Layout:
             changed=bool(content.get("changed", False)),
             temporary=_link_if_temporary(root, str(content.get("temporary", ""))),
         )
+        have_run = content["have_run"] if "have_run" in content else _infer_have_run(found)
+        found = found._replace(have_run=frozenset(map(str, have_run)))
         return found.with_tls() if content.get("tls", False) else found
     except (KeyError, TypeError, ValueError) as error:
         raise NotOurs(
             f"{marker} was not written by this version of raftkv ({type(error).__name__}: {error})"
         ) from None
+
+
+def _infer_have_run(layout: Layout) -> list[str]:
+    """Return the members that have run, for a marker file of a release before 0.9.8.
+
+    If any member has responded, all have been started. One that has no log has then lost its directory.
+    """
+    answered = [member for member in layout.members if layout.answered_file(member).exists()]
+    deleted = [member for member in layout.members if answered and not layout.log(member).exists()]
+    return [member.name for member in (*answered, *deleted)]
 
 
 def _link_if_temporary(root: Path, link: str) -> str:

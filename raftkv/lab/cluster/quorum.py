@@ -81,7 +81,7 @@ def explain_failure(layout: Layout, asked: Sequence[str]) -> str:
     if not quorum.is_possible:
         return _why_no_majority(layout, quorum)
     view = LocalCluster(layout).roles(ANSWER_SECONDS)
-    lines = [line for name in asked if (line := _why_member_fails(name, quorum, view))]
+    lines = [line for name in asked if (line := _why_member_fails(layout, name, quorum, view))]
     if not view.leader or not quorum.reaches_majority(view.leader):
         lines.append(f"the majority has not elected a leader yet; see: {command_hint('status')}")
     elif lines:
@@ -102,14 +102,16 @@ def _why_no_majority(layout: Layout, quorum: Quorum) -> str:
     verb = "are" if len(running) > 1 else "is"
     finding = f"{subject} of {voters} {verb} running, and a majority is {quorum.majority}"
     finding += "".join(f"; {url} was added but never started" for url in quorum.unstarted)
-    if any(map(layout.has_lost_data, layout.members)):
+    if any(map(layout.has_failed, layout.members)):
         return f"{finding}; see: {command_hint('doctor')}"
     cures = (("resume", quorum.paused), ("restart", quorum.stopped))
     steps = [" ".join([subcommand, *names]) for subcommand, names in cures if names]
     return f"{finding}; to go on: {commands(steps)}" if steps else finding
 
 
-def _why_member_fails(name: str, quorum: Quorum, view: ClusterView) -> str:
+def _why_member_fails(layout: Layout, name: str, quorum: Quorum, view: ClusterView) -> str:
+    if name in quorum.stopped and layout.has_failed(layout.member(name)):
+        return f"{name} is not running, and cannot simply be started; see: {command_hint('doctor')}"
     if name in quorum.stopped:
         return f"{name} is not running; start it with: {command_hint(f'restart {name}')}"
     if name in quorum.paused:

@@ -4,6 +4,7 @@ import asyncio
 from pathlib import Path
 
 from raftkv.errors import BackupNotSealed
+from raftkv.lab.cluster.advice import commands, with_login
 from raftkv.lab.cluster.errors import WrongArguments, command_hint
 from raftkv.lab.cluster.layout import Layout
 from raftkv.server.backup import open_backup, restore
@@ -45,5 +46,6 @@ class LoadedBackup:
         keys = "1 key" if store.live_keys == 1 else f"{store.live_keys} keys"
         text = f"restored {keys} at revision {store.revision} from {self._path}"
         if self._machine.alarms.raised():
-            text += f"; its alarms still block writes, until: {command_hint('alarm disarm')}"
+            disarm = with_login(["alarm disarm"]) if self._machine.auth.enabled else ["alarm disarm"]
+            text += f"; its alarms still block writes, until: {commands(disarm)}"
         return text

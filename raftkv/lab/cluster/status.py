@@ -46,9 +46,15 @@ class MemberView(NamedTuple):
         return not self.reason
 
     @property
+    def has_alarm(self) -> bool:
+        """Whether the member has a leader and an alarm. It has to run for that alarm to be cleared."""
+        # The status has the first spelling. With authentication, the reason is that of the health check.
+        return bool(self.leader) and ("alarm:" in self.reason or self.reason.startswith("ALARM "))
+
+    @property
     def is_full(self) -> bool:
-        """Whether the member has a leader and a NOSPACE alarm. It has to run for that alarm to be cleared."""
-        return bool(self.leader) and "alarm:NOSPACE" in self.reason
+        """Whether the member has a leader and a NOSPACE alarm."""
+        return self.has_alarm and "NOSPACE" in self.reason
 
     @property
     def role(self) -> str:
@@ -151,6 +157,7 @@ class ListedMember(NamedTuple):
     name: str
     peer_url: str
     is_learner: bool
+    member_id: int = 0
 
     @property
     def is_new(self) -> bool:
@@ -165,7 +172,13 @@ def fetch_member_list(asked: Sequence[MemberPlace], timeout: float) -> list[List
     except RaftKvError:
         return []
     return [
-        ListedMember(one.get("name", ""), one["peerURLs"][0], bool(one.get("isLearner"))) for one in members
+        ListedMember(
+            one.get("name", ""),
+            one["peerURLs"][0],
+            bool(one.get("isLearner")),
+            int(one.get("ID") or one.get("id", 0)),  # a peer port has the second spelling
+        )
+        for one in members
     ]
 
 

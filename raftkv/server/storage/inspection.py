@@ -14,7 +14,7 @@ from raftkv.server.storage.records import BATCH_HEADER_BYTES, Batch, BatchHeader
 from raftkv.server.storage.recovery import RecoveredLog, TornTail, read_log
 from raftkv.server.storage.segments import Segment
 from raftkv.server.storage.snapshot_format import SnapshotRef
-from raftkv.server.storage.snapshots import SnapshotReader
+from raftkv.server.storage.snapshots import DAMAGED_SUFFIX, SnapshotReader, snapshot_name
 
 MAX_REREADS = 5
 """Number of times a log with a live writer is read again before it is reported as corrupt."""
@@ -35,13 +35,15 @@ class Inspection:
     """The contents of a WAL, as far as it could be read.
 
     ``corruption`` is the error with which a member would refuse to start. ``bad_snapshots`` are the
-    registered snapshots that cannot be used.
+    registered snapshots that cannot be used. ``wrongly_marked`` are intact ones that a member has marked as
+    damaged after a read error; its next start renames them back.
     """
 
     log: RecoveredLog
     batches: list[BatchFound] = field(default_factory=list)
     corruption: StorageCorrupt | None = None
     bad_snapshots: dict[SnapshotRef, SnapshotDamaged] = field(default_factory=dict)
+    wrongly_marked: list[SnapshotRef] = field(default_factory=list)
 
     @property
     def torn(self) -> TornTail | None:
@@ -68,9 +70,13 @@ async def inspect(
             break
         found = await _read(disk, wal, records=records)
     directory = SnapshotReader(disk, snapshots)
+    found.wrongly_marked = await directory.wrongly_marked(found.log.replay.snapshots)
+    names = await disk.list(snapshots) if found.log.replay.snapshots else []
     for ref in found.log.replay.snapshots:
+        name = snapshot_name(ref.snapshot)
+        is_marked = ref in found.wrongly_marked or (name + DAMAGED_SUFFIX in names and name not in names)
         try:
-            async with aclosing(directory.read(ref)) as blocks:
+            async with aclosing(directory.read(ref, DAMAGED_SUFFIX if is_marked else "")) as blocks:
                 async for _ in blocks:
                     pass
         except SnapshotDamaged as error:

@@ -234,6 +234,18 @@ def test_registered_snapshot_is_verified(how: str, member: Path, capsys: pytest.
     assert "the log is intact, but a snapshot is corrupt" in text
 
 
+@pytest.mark.parametrize("is_intact", [True, False], ids=["intact", "corrupt"])
+def test_snapshot_that_is_marked_as_damaged_is_verified_under_that_name(is_intact, member, capsys):
+    path = member / "member" / "snap" / snapshot_name(Snapshot(15, 3, CONFIGURATION))
+    marked = path.rename(f"{path}.damaged")
+    if not is_intact:
+        flip(marked, marked.stat().st_size // 2)
+    assert run("verify", member) == (Exit.OK if is_intact else Exit.FAILED)
+    text = capsys.readouterr().out
+    assert ("the next start renames it back" if is_intact else f"{marked}: corrupt") in text
+    assert "missing" not in text
+
+
 def test_nothing_is_changed_and_no_lock_is_taken(member: Path, capsys: pytest.CaptureFixture[str]) -> None:
     flip(segments(member)[-1], len(segments(member)[-1].read_bytes().rstrip(b"\0")) - 1)
     draft = member / "member" / "wal" / f"{segment_name(9)}.draft"

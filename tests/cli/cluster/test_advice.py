@@ -9,15 +9,13 @@ import pytest
 
 from raftkv.cli.advice import advice_for
 from raftkv.cli.exits import Exit
-from raftkv.lab.cluster import LocalCluster, MemberDied, advice, free_ports
+from raftkv.lab.cluster import LocalCluster, MemberDied, free_ports, recovery
+from raftkv.lab.cluster.diagnosis import Diagnosis
 from raftkv.lab.cluster.layout import load, plan
 from raftkv.lab.cluster.processes import wait_until
 from raftkv.lab.cluster.status import ListedMember
-from raftkv.raft import Entry, EntryKind, HardState
 from raftkv.server.datadir.layout import DataDir
-from raftkv.server.storage.disk import FileDisk
-from raftkv.server.storage.records import Metadata
-from raftkv.server.storage.wal import Wal
+from tests.cli.cluster.logs import write_log
 from tests.cli.command import SECONDS, Here, must, ports_text
 
 
@@ -40,7 +38,9 @@ def lose(command, *names):
 def follow(command, problem, **variables):
     """Run the commands that ``doctor`` advises for a problem. The last one must succeed."""
     (cure,) = {one["advice"] for one in command.json("doctor")["findings"] if problem in one["text"]}
-    results = [command(*shlex.split(line), **variables) for line in re.findall(r"[:;] raftkv ([^;]+)", cure)]
+    results = [
+        command(*shlex.split(line), **variables) for line in re.findall(r"[:;] raftkv ([^;\n]+)", cure)
+    ]
     assert results[-1].returncode == Exit.OK, results
 
 
@@ -55,7 +55,7 @@ def test_lost_majority(command):
     lose(command, "n2", "n3")
     assert command("status").stdout.count("not running, no data") == 2
     assert "restart n1 --force-new-cluster" in command("up").stderr
-    follow(command, "its data is missing")
+    follow(command, "is missing from")
     assert_healed(command)
 
 
@@ -88,7 +88,7 @@ def test_advice_for_a_lost_majority_recovers_from_a_learner_that_is_ahead(comman
     said = command("doctor").stdout
     assert "keep only the log of n4, so acknowledged writes may be lost" in said
     assert f"delete the data of n1; first copy it elsewhere: {command.root / 'n1' / 'data'}" in said
-    follow(command, "its data is missing")
+    follow(command, "is missing from")
     assert must(command, "get", "shape") == "shape\nround\n"
 
 
@@ -101,7 +101,7 @@ def test_a_lost_learner_does_not_cost_a_stopped_cluster_its_majority(command):
     must(command, "down")
     shutil.rmtree(command.root / "n3" / "data")
     assert "--force-new-cluster" not in command("doctor").stdout + command("up").stderr
-    follow(command, "its data is missing")
+    follow(command, "is missing from")
     assert must(command, "get", "colour") == "colour\nred\n"
 
 
@@ -119,7 +119,7 @@ def test_advice_includes_the_login_that_its_commands_need(command):
     assert command("up").stderr.count("--user root") == 4
     assert "--user" not in command("up", RAFTKV_USER="admin:a").stderr
     assert command("doctor", "--user", "admin:a").stdout.count("--user admin") == 4
-    follow(command, "its data is missing", RAFTKV_PASSWORD="r")
+    follow(command, "is missing from", RAFTKV_PASSWORD="r")
     assert must(command, "get", "colour", "--user", "root:r") == "colour\nred\n"
 
 
@@ -201,20 +201,23 @@ def test_full_store(command):
         ("n1", None, "restore it for n2, n3 too"),
         ("n1 n2", None, "replace n3: "),
         ("n1 n2 n3", "removed", "replace n3: "),
-        ("n1 n2 n3", "learner", "delete its old data"),
+        ("n1 n2 n3", "learner", "replace n3: "),
+        ("n1 n3", "learner", "delete its old data"),
         ("n1 n2", "voter", "so let it join: "),
     ],
 )
 def test_advice_for_n3_depends_on_the_data_and_the_member_list(tmp_path, with_data, entry, expected):
     layout = plan(tmp_path, 3)
     for member in layout.members:
-        (layout.data(member) / ("member" if member.name in with_data else "")).mkdir(parents=True)
+        layout.data(member).mkdir(parents=True)
         layout.answered_file(member).touch()
+        if member.name in with_data:
+            asyncio.run(write_log(DataDir(str(layout.data(member))), [1]))
     *others, n3 = layout.members
     listed = [ListedMember(one.name, one.peer_url, is_learner=False) for one in others] if entry else []
     if entry in ("learner", "voter"):
         listed.append(ListedMember("", n3.peer_url, is_learner=entry == "learner"))
-    assert expected in advice.for_stopped_member(layout, n3, listed)
+    assert expected in recovery.for_stopped_member(Diagnosis(layout, listed), n3)
 
 
 def advice_with_logs(root, damaged=(), **terms):
@@ -228,16 +231,7 @@ def advice_with_logs(root, damaged=(), **terms):
     for name in damaged:
         for segment in layout.data(layout.member(name)).glob("member/wal/*.wal"):
             segment.write_bytes(b"damaged" * 1000)
-    return advice.for_stopped_member(layout, layout.member("n5"), [])
-
-
-async def write_log(directory, terms):
-    """Write a log with one empty entry for each term."""
-    entries = [Entry(term, index, EntryKind.NOOP, b"") for index, term in enumerate(terms, 1)]
-    disk, metadata, state = FileDisk(), Metadata(1, 1, "n"), HardState(terms[-1])
-    wal, _ = await Wal.create(disk, directory.wal, metadata, state, entries, segment_bytes=1 << 20)
-    await wal.close()
-    await disk.close()
+    return recovery.for_stopped_member(Diagnosis(layout, []), layout.member("n5"))
 
 
 @pytest.mark.parametrize(("n1", "n2"), [([1, 1, 1], [1, 2]), ([1, 2], [1, 2, 2])], ids=["term", "index"])

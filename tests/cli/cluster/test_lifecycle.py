@@ -185,15 +185,27 @@ def test_port_in_use_is_reported_as_json(command: Command) -> None:
     assert f"pid {os.getpid()}" in answer["error"]
 
 
-def test_start_up_failure_shows_the_log_and_stops_the_other_members(command: Command, ports: str) -> None:
+def test_start_up_failure_shows_the_cause_and_leaves_the_majority_running(
+    command: Command, ports: str
+) -> None:
     create_cluster(command, ports)
     (command.root / "n2").mkdir()
     (command.root / "n2" / "data").write_text("no folder")
     done = command("up")
     assert done.returncode == Exit.FAILED
-    assert "raftkv: n2 exited during startup" in done.stderr
-    assert f"last lines of {command.root / 'n2' / 'log'}:" in done.stderr
-    assert "n2: stopped: " in done.stderr
+    assert f"raftkv: n2 exited during startup: {command.root / 'n2' / 'data'}" in done.stderr
+    assert [name for name, pid in command.pids().items() if pid] == ["n1", "n3"]
+    assert "restart n2" not in command("doctor").stdout
+
+
+def test_start_up_failure_of_a_majority_stops_the_other_member(command: Command, ports: str) -> None:
+    create_cluster(command, ports)
+    for name in ("n2", "n3"):
+        (command.root / name).mkdir()
+        (command.root / name / "data").write_text("no folder")
+    done = command("up")
+    assert done.returncode == Exit.FAILED
+    assert "remove n2" not in done.stderr
     assert set(command.pids().values()) == {None}
 
 

@@ -1,5 +1,6 @@
 """The local cluster owns only what it started, and loses no data that it has no record of."""
 
+import asyncio
 import json
 import shutil
 import subprocess
@@ -11,6 +12,8 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.cluster import LocalCluster, free_ports
 from raftkv.lab.cluster.errors import ClusterRunning, NotHealthy, NotOurs, WrongArguments
 from raftkv.platform import files
+from raftkv.server.datadir.layout import DataDir
+from tests.cli.cluster.logs import write_log
 from tests.programs import require
 
 pytestmark = pytest.mark.slow
@@ -156,7 +159,7 @@ def test_a_full_cluster_starts_so_that_its_alarm_can_be_cleared(cluster: LocalCl
 def test_no_cluster_is_forced_beside_a_majority_that_has_its_data(tmp_path: Path) -> None:
     cluster = LocalCluster.open_or_create(tmp_path, 3, free_ports(6))
     for member in cluster.layout.members:
-        (cluster.layout.data(member) / "member").mkdir(parents=True)
+        asyncio.run(write_log(DataDir(str(cluster.layout.data(member))), [1]))
     with pytest.raises(WrongArguments, match="n2, n3 still have their data"):
         cluster.restart("n1", flags={"force-new-cluster": "true"})
     assert not cluster.layout.log(cluster.layout.member("n1")).exists()
