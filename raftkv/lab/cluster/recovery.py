@@ -41,8 +41,9 @@ def for_stopped_member(diagnosis: Diagnosis, member: MemberPlace) -> str:
     if not any(map(layout.has_data, layout.members)) and layout.has_lost_data(member):
         return f"restore a backup for each member first, or else {command_hint('up')} starts an empty cluster"
     if member in diagnosis.causes and diagnosis.is_awaited(member):
-        can_all_join = all(diagnosis.is_awaited(one) and not layout.has_data(one) for one in diagnosis.causes)
-        if can_all_join or not diagnosis.has_majority:  # otherwise, one line of commands replaces them all
+        # In a stopped cluster, one line of commands must serve all members, so it replaces this one too.
+        is_on_its_own = bool(diagnosis.running) or len(diagnosis.causes) == 1
+        if not diagnosis.has_majority or (is_on_its_own and not layout.has_data(member)):
             return _for_added_member(diagnosis, member)
     if not diagnosis.has_majority:
         return _for_lost_majority(diagnosis)

@@ -87,6 +87,8 @@ def further_mishaps():
     ):
         has_users = (number // 2 + number // 8) % 2 == 1
         mishap = Mishap(kind, size, count, is_running, has_users, ("up", "doctor", "restart")[number % 3])
+        if kind == REMOVAL and not is_running and mishap.asks == "restart":
+            mishap = mishap._replace(asks="up")  # alone, a member cannot learn of its removal
         if mishap not in FEW and not (kind == "copied data" and is_running):
             yield pytest.param(mishap, marks=pytest.mark.long)
 
