@@ -200,6 +200,7 @@ def _quote(char: str) -> str:
 # ---------------------------------------------------------------- base64
 
 _WHOLE_QUANTA = re.compile(rb"(?:[A-Za-z0-9+/]{4})*")
+_FROM_URL_SAFE = bytes.maketrans(b"-_", b"+/")
 _ALPHABET = frozenset(b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/")
 
 
@@ -211,20 +212,22 @@ class IllegalBase64(ValueError):
 
 
 def decode_base64(text: str) -> bytes:
-    """Decode base64 as Go does: standard alphabet, required padding, newlines ignored.
+    """Decode base64 in the standard or the URL-safe alphabet, with or without padding. Newlines are ignored.
 
     Raises IllegalBase64.
     """
     try:
         return a2b_base64(text, strict_mode=True)
     except ValueError:
-        return _decode_without_line_ends(text)
+        return _decode_other_forms(text)
 
 
-def _decode_without_line_ends(text: str) -> bytes:
+def _decode_other_forms(text: str) -> bytes:
     data = text.encode("utf-8", "replace").replace(b"\r", b"").replace(b"\n", b"")
+    standard = data if b"+" in data or b"/" in data else data.translate(_FROM_URL_SAFE)
+    padding = b"" if b"=" in data else b"=" * (-len(data) % 4)
     try:
-        return a2b_base64(data, strict_mode=True)
+        return a2b_base64(standard + padding, strict_mode=True)
     except ValueError:
         raise IllegalBase64(_error_offset(data)) from None
 

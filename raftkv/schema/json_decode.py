@@ -3,6 +3,8 @@
 - Field names may be snake_case or lowerCamelCase; the latter wins if both are present.
 - Unknown fields are ignored, and null means absent.
 - 64-bit integers may be numbers or strings, and enums may be names or numbers.
+- As in etcd 3.6, an integer may also be written as 60.0 or 6e1, an enum's number may be quoted, and base64
+  may be URL-safe or unpadded.
 - If several members of a oneof are set, one wins (here the last).
 - Error texts are Go's. Nesting is limited to ``MAX_NESTING`` messages, whereas etcd has no limit.
 """
@@ -254,9 +256,24 @@ def _integer_converter(kind: Kind) -> Convert:
                 return 0
         if type(number) is int and low <= number <= high:
             return number
+        if (whole := _whole_number(number, low, high)) is not None:
+            return whole
         raise InvalidRequest(wrong_type(number, kind.value, literal=True))
 
     return to_integer
+
+
+def _whole_number(value: Any, low: int, high: int) -> int | None:
+    """Return the integer that a number such as 60.0 or 6e1 stands for; None if there is none in the range."""
+    if type(value) is not _Literal:
+        return None
+    from decimal import Decimal, InvalidOperation  # rarely needed
+
+    try:
+        number = Decimal(value)
+    except InvalidOperation:  # its exponent is too large
+        return None
+    return int(number) if low <= number <= high and number == number.to_integral_value() else None
 
 
 def _parse_quoted(text: str) -> Any:
@@ -281,7 +298,11 @@ def _enum_converter(owner: type, spec: FieldSpec) -> Convert:
             number: int | None = numbers.get(value)
             if number is not None:
                 return number
+            if _QUOTED_INTEGER.fullmatch(value) and low <= int(value) <= high:
+                return int(value)
             raise InvalidRequest(f"unknown value {json.dumps(json.dumps(value))} for enum {enum_name}")
+        if (whole := _whole_number(value, low, high)) is not None:
+            return whole
         raise InvalidRequest(wrong_type(value, "protoreflect.EnumNumber", literal=True))
 
     return to_enum

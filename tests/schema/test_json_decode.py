@@ -70,6 +70,11 @@ def test_integer_may_be_a_number_or_a_string(text: str) -> None:
         (str(MAX_INT64), MAX_INT64),
         (f'"{MAX_INT64}"', MAX_INT64),
         (str(-MAX_INT64 - 1), -MAX_INT64 - 1),
+        ("60.0", 60),
+        ('"6e1"', 60),
+        ("-600E-1", -60),
+        ("0e999999999", 0),
+        (f"{MAX_INT64}.0", MAX_INT64),
     ],
 )
 def test_full_integer_range_is_accepted(text: str, wanted: int) -> None:
@@ -79,8 +84,11 @@ def test_full_integer_range_is_accepted(text: str, wanted: int) -> None:
 @pytest.mark.parametrize(
     ("text", "error"),
     [
-        ("1.0", "json: cannot unmarshal number 1.0 into Go value of type int64"),
-        ("1e0", "json: cannot unmarshal number 1e0 into Go value of type int64"),
+        ("1e-1", "json: cannot unmarshal number 1e-1 into Go value of type int64"),
+        ("1e19", "json: cannot unmarshal number 1e19 into Go value of type int64"),
+        ("1e999999999", "json: cannot unmarshal number 1e999999999 into Go value of type int64"),
+        ("1e-999999999", "json: cannot unmarshal number 1e-999999999 into Go value of type int64"),
+        (f"1e{'9' * 30}", f"json: cannot unmarshal number 1e{'9' * 30} into Go value of type int64"),
         ('"1.5"', "json: cannot unmarshal number 1.5 into Go value of type int64"),
         ("true", "json: cannot unmarshal bool into Go value of type int64"),
         ('"true"', "json: cannot unmarshal bool into Go value of type int64"),
@@ -115,18 +123,21 @@ def test_invalid_integer_is_rejected(text: str, error: str) -> None:
         ("\\u005am9v", b"foo"),
         ("Y\\r\\nQ==\\n", b"a"),
         ("YQ=\\n=", b"a"),
+        ("Zm9", b"fo"),
+        ("Zm", b"f"),
+        ("-_-_", b"\xfb\xff\xbf"),
+        ("-_8=", b"\xfb\xff"),
+        ("-_8", b"\xfb\xff"),
     ],
 )
-def test_bytes_are_standard_base64(text: str, value: bytes) -> None:
+def test_bytes_are_base64_in_either_alphabet_with_or_without_padding(text: str, value: bytes) -> None:
     assert put(f'{{"key":"{text}"}}').key == value
 
 
 @pytest.mark.parametrize(
     ("text", "offset"),
     [
-        ("Zm9", 0),
         ("Z", 0),
-        ("Zm", 0),
         ("Zm=", 3),
         ("Zm 9v", 2),
         ("Zm==Zm9v", 4),
@@ -134,8 +145,8 @@ def test_bytes_are_standard_base64(text: str, value: bytes) -> None:
         ("Zm9vZm=", 7),
         ("Zm9vZg=a", 6),
         ("Zm9vZ===", 5),
-        ("-_-_", 0),
-        ("Zm9v-_-_", 4),
+        ("-_+/", 0),
+        ("Zm9v-_-/", 4),
         ("Zm9vZm9vZm9vZm9v!m9v", 16),
         ("é", 0),
     ],
@@ -172,7 +183,8 @@ def test_a_bool_is_true_or_false_only(text: str, found: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "wanted"), [('"DESCEND"', SortOrder.DESCEND), ("2", 2), ("7", 7), ("-1", -1), ("null", 0)]
+    ("text", "wanted"),
+    [('"DESCEND"', SortOrder.DESCEND), ("2", 2), ("7", 7), ("-1", -1), ("null", 0), ('"2"', 2), ("2.0", 2)],
 )
 def test_an_enum_is_a_name_or_any_number(text: str, wanted: int) -> None:
     assert decode(RangeRequest, f'{{"sort_order":{text}}}'.encode()).sort_order == wanted
@@ -182,8 +194,8 @@ def test_an_enum_is_a_name_or_any_number(text: str, wanted: int) -> None:
     ("text", "error"),
     [
         ('"ascend"', r'unknown value "\"ascend\"" for enum etcdserverpb.RangeRequest.SortOrder'),
-        ('"1"', r'unknown value "\"1\"" for enum etcdserverpb.RangeRequest.SortOrder'),
-        ("1.0", "json: cannot unmarshal number 1.0 into Go value of type protoreflect.EnumNumber"),
+        ('"1x"', r'unknown value "\"1x\"" for enum etcdserverpb.RangeRequest.SortOrder'),
+        ("1.5", "json: cannot unmarshal number 1.5 into Go value of type protoreflect.EnumNumber"),
         (
             "2147483648",
             "json: cannot unmarshal number 2147483648 into Go value of type protoreflect.EnumNumber",

@@ -82,11 +82,11 @@ GRANTS = [
     ),
     *(
         case("2.2.int-bad 2.2.int", raw("lease/grant", f'{{"TTL":{ttl},"ID":7}}'), left(7))
-        for ttl in ('"100"', "1.5", '"x"', "true", "null", '""', "[]", "1e2")
+        for ttl in ('"100"', "1.5", '"x"', "true", "null", '""', "[]", "1e-2")
     ),
     *(
         case("2.2.int-bad 2.2.int", raw("lease/grant", f'{{"TTL":100,"ID":{lease}}}'), LEASES, left(7))
-        for lease in ('"7"', "7", "7.0", '"x"', "true", '""', "9223372036854775808")
+        for lease in ('"7"', "7", "7.5", '"x"', "true", '""', "9223372036854775808")
     ),
     case(
         "4.7.log 4.1.no-move", put("a"), grant(100, 7), everything(), revoke(7), everything(), grant(100, 7)

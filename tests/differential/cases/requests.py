@@ -230,7 +230,7 @@ TXN_FIELDS = [
         "kv/txn",
         [
             f'{{"compare":[{{"key":"YQ==","target":{target},"result":{result},"version":"1"}}]}}'
-            for target in ('"VERSION"', "0", '"version"', '"X"', '"3"', "4")
+            for target in ('"VERSION"', "0", '"version"', '"X"', '"3x"', "4")
             for result in ('"EQUAL"', "1", '"NOT_EQUAL"')
         ],
     ),
@@ -239,7 +239,7 @@ TXN_FIELDS = [
         "kv/txn",
         [
             f'{{"compare":[{{"key":"YQ==","result":{result},"version":"1"}}]}}'
-            for result in ('"equal"', '"1"', '"X"')
+            for result in ('"equal"', '"1x"', '"X"')
         ],
     ),
     *each(

@@ -33,7 +33,6 @@ INTEGERS = {
         '"9223372036854775807"',
         '"-9223372036854775808"',
     ],
-    "2.2.int-float": ["1.0", "1e0", '"1.0"', '"1e0"', "1E2", "0.0", "-1.0", "10e-1"],
     "2.2.int-bad": [
         "1.5",
         '"x"',
@@ -73,18 +72,18 @@ ENUMS = {
         "0",
         '"descend"',
         '"Descend"',
-        '"2"',
+        '"2x"',
         '""',
         '" DESCEND"',
         '"UP"',
-        "2.0",
+        "2.5",
         "true",
         "[]",
         "{}",
         '"SortOrder_DESCEND"',
     ],
     "2.2.null": ["null"],
-    "2.2.int-bad": ["2147483648", "-2147483649", "1e1"],
+    "2.2.int-bad": ["2147483648", "-2147483649", "1e10"],
     "2.2.enum-range": ["9", "-1", "2147483647", "-2147483648"],
 }
 
@@ -96,13 +95,12 @@ BOOLEANS = {
 BYTES = {
     "2.2.bytes": [
         '"YQ=="',
-        '"YQ"',
         '"YQ="',
         '"YQ==="',
         '"Y"',
         '"YWI="',
         '"YWJj"',
-        '"_-8="',
+        '"_+8="',
         '"/+8="',
         '"Y Q="',
         '" YQ=="',
@@ -143,6 +141,28 @@ BYTES = {
     "2.2.null": ["null"],
     "3.empty-key": ['""'],
 }
+
+
+AS_IN_LATER_RELEASES = {
+    "2.2.int-float": [f'{ALL_KEYS},"limit":{one}' for one in ("1.0", "1e0", '"1.0"', '"1e0"', "10e-1")],
+    "2.2.enum": [f'{ALL_KEYS},"limit":1,"sort_order":{one}' for one in ('"1"', "1.0")],
+    "2.2.bytes": [f'"key":"YQ","range_end":"{one}","limit":1' for one in ("AA", "_-8=", "_-8")],
+}
+"""Ranges that etcd 3.5 refuses. Each finds the key a, and more."""
+
+
+def accepted() -> list[Case]:
+    return [
+        case(
+            line,
+            *KEYS,
+            raw("kv/range", f"{{{members}}}"),
+            differs="protobuf's JSON mapping allows it, and etcd 3.6 accepts it",
+            ours=((len(KEYS), '"value":"MQ=="}],"more":true'),),
+        )
+        for line, bodies in AS_IN_LATER_RELEASES.items()
+        for members in bodies
+    ]
 
 
 def scalars() -> list[Case]:
@@ -194,4 +214,4 @@ def scalars() -> list[Case]:
     return found
 
 
-CASES = scalars()
+CASES = scalars() + accepted()

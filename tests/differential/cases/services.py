@@ -57,7 +57,7 @@ CASES = [
         case("2.2.enum", raw("maintenance/downgrade", body))
         for body in (
             '{"action":"validate","version":"3.4.0"}',
-            '{"action":"2"}',
+            '{"action":"2x"}',
             '{"version":3.4}',
             "",
             '{"version":"3.4.0"}',
