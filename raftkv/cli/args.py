@@ -12,6 +12,7 @@ from typing import Any, NoReturn
 from raftkv.cli.exits import Exit
 from raftkv.errors import ConfigError
 from raftkv.text.durations import parse_duration, whole_duration
+from raftkv.text.switches import parse_switch
 
 LEADER = "leader"
 """The word that stands for the current leader wherever a running member is named."""
@@ -95,7 +96,8 @@ class Parser(argparse.ArgumentParser):
     ``takes_program``, the words after ``--`` are a command to run, stored as ``program``. ``overview``
     replaces the generated help. ``overrides`` holds subcommands that take the place of the first positional
     argument, as ``check`` does in ``raftkv history check``. With ``single_dash``, ``-name`` means
-    ``--name``, as in Go programs.
+    ``--name``, as in Go programs. With ``is_group``, a subcommand's options may come before its name, as in
+    ``endpoint --cluster status``.
     """
 
     def __init__(
@@ -104,6 +106,7 @@ class Parser(argparse.ArgumentParser):
         intermixed: bool = False,
         takes_program: bool = False,
         single_dash: bool = False,
+        is_group: bool = False,
         overview: str = "",
         **options: Any,
     ) -> None:
@@ -112,6 +115,7 @@ class Parser(argparse.ArgumentParser):
         self._intermixed = intermixed
         self._takes_program = takes_program
         self._single_dash = single_dash
+        self._is_group = is_group
         self._overview = overview
         self._words: list[str] = []
 
@@ -188,6 +192,9 @@ class Parser(argparse.ArgumentParser):
         if self._single_dash:
             known = self._option_string_actions
             words = [f"-{word}" if f"-{word.partition('=')[0]}" in known else word for word in words]
+        if self._is_group:
+            words = self._subcommand_first(words)
+        words = self._with_switch_values(words)
         self._words = words
         ordered = self._options_first(words) if self._intermixed else words
         namespace, unknown = super().parse_known_args(ordered, namespace)
@@ -203,6 +210,39 @@ class Parser(argparse.ArgumentParser):
         if action.nargs == argparse.PARSER and value not in self.subcommands():
             self.reject_subcommand(value)
         super()._check_value(action, value)
+
+    def _subcommand_first(self, words: list[str]) -> list[str]:
+        """Move the name of the subcommand before any of its options."""
+        subcommands, index = self.subcommands(), 0
+        actions = [action for parser in subcommands.values() for action in parser.arguments()]
+        with_value = {flag for action in actions if action.nargs is None for flag in action.option_strings}
+        while index < len(words) and words[index].startswith("-"):
+            index += 2 if words[index] in with_value else 1
+        if index < len(words) and words[index] in subcommands:
+            return [words[index], *words[:index], *words[index + 1 :]]
+        return words
+
+    def _with_switch_values(self, words: list[str]) -> list[str]:
+        """Accept a value after a switch, as Go does: ``--prefix=true`` or ``--prefix=0``.
+
+        argparse has no such form, so ``--prefix=false`` becomes an option of its own.
+        """
+        known, ends = self._option_string_actions, {"--", *self.subcommands()}
+        own = list(takewhile(lambda word: word not in ends, words))
+        for index, word in enumerate(own):
+            flag, equals, text = word.partition("=")
+            action = known.get(flag)
+            if not equals or action is None or action.nargs != 0 or not isinstance(action.const, bool):
+                continue
+            if (is_on := parse_switch(text)) is None:
+                self.fail(f"{word}: write {flag}, {flag}=true or {flag}=false")
+            own[index] = flag if is_on else f"{flag}=false"
+            if own[index] not in known:
+                hidden: dict[str, Any] = {"default": argparse.SUPPRESS, "help": argparse.SUPPRESS}
+                self.add_argument(
+                    own[index], dest=action.dest, action="store_const", const=not action.const, **hidden
+                )
+        return [*own, *words[len(own) :]]
 
     def _options_first(self, words: Iterable[str]) -> list[str]:
         """Move options to the front. Otherwise argparse finds no value in ``put KEY --prev-kv VALUE``."""
@@ -292,7 +332,8 @@ def client_subcommand(
 
 def nested(subparsers: Any, name: str, summary: str, details: str = "") -> Any:
     """Add a subcommand that only contains other subcommands, and return the subparsers to add those to."""
-    parser = subparsers.add_parser(name, help=summary, description=f"{sentence(summary)} {details}".strip())
+    description = f"{sentence(summary)} {details}".strip()
+    parser = subparsers.add_parser(name, help=summary, description=description, is_group=True)
     return parser.add_subparsers(title="subcommands", metavar="SUBCOMMAND", required=True)
 
 
@@ -412,6 +453,9 @@ _CLIENT_OPTIONS: dict[str, dict[str, Any]] = {
     },
 }
 
+_SWITCHES_WITH_VARIABLES = ("--insecure-skip-tls-verify", "--hex", "--debug")
+"""Their value is None unless they are given, so that ``--hex=false`` can override ``RAFTKV_HEX``."""
+
 CLIENT_OPTIONS = frozenset(
     options.get("dest", names.split()[-1].removeprefix("--").replace("-", "_"))
     for names, options in _CLIENT_OPTIONS.items()
@@ -443,7 +487,8 @@ def add_client_options(parser: argparse.ArgumentParser, *, with_defaults: bool) 
     """
     group = parser.add_argument_group("client options", CLIENT_OPTIONS_NOTE)
     for names, options in _CLIENT_OPTIONS.items():
-        default = False if options.get("action") == "store_true" else None
+        is_plain_switch = options.get("action") == "store_true" and names not in _SWITCHES_WITH_VARIABLES
+        default = False if is_plain_switch else None
         group.add_argument(*names.split(), default=default if with_defaults else argparse.SUPPRESS, **options)
 
 
@@ -455,6 +500,8 @@ def client_option_words(arguments: argparse.Namespace) -> list[str]:
         value = getattr(arguments, options.get("dest", name.removeprefix("--").replace("-", "_")))
         if value is True:
             words.append(name)
+        elif value is False and name in _SWITCHES_WITH_VARIABLES:
+            words.append(f"{name}=false")
         elif value:
             words += [f"{name}={one}" for one in (value if isinstance(value, list) else [value])]
     return words

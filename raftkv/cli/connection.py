@@ -39,7 +39,7 @@ def resolve_output_options(arguments: argparse.Namespace) -> None:
         raise ConfigError(f"RAFTKV_WRITE_OUT={form}: use {', '.join(OUTPUT_FORMATS)}")
     arguments.json = arguments.json or form == "json"
     arguments.write_out = "json" if arguments.json else form or "simple"
-    arguments.hex = arguments.hex or _is_on("RAFTKV_HEX")
+    arguments.hex = _is_on("RAFTKV_HEX", flag=arguments.hex)
 
 
 def connect(
@@ -116,7 +116,7 @@ def _client(
             _timeout_seconds(arguments, "dial_timeout") or DIAL_TIMEOUT_SECONDS,
             wanted,
             clock=time.monotonic,
-            watcher=_print_request if arguments.debug or _is_on("RAFTKV_DEBUG") else None,
+            watcher=_print_request if _is_on("RAFTKV_DEBUG", flag=arguments.debug) else None,
             login=login,
             tls=tls,
         )
@@ -186,7 +186,7 @@ def _given_tls(arguments: argparse.Namespace) -> Tls | None:
         arguments.cacert or os.environ.get("RAFTKV_CACERT", ""),
         arguments.cert or os.environ.get("RAFTKV_CERT", ""),
         arguments.cert_key or os.environ.get("RAFTKV_KEY", ""),
-        trusts_all=arguments.insecure_skip_tls_verify or _is_on("RAFTKV_INSECURE_SKIP_TLS_VERIFY"),
+        trusts_all=_is_on("RAFTKV_INSECURE_SKIP_TLS_VERIFY", flag=arguments.insecure_skip_tls_verify),
     )
     variable = parse_switch(os.environ.get("RAFTKV_INSECURE_TRANSPORT", ""))
     is_secure = arguments.secure_transport or (variable is False and not arguments.insecure_transport)
@@ -396,8 +396,9 @@ def parse_timeout(text: str, name: str, *, allow_zero: bool = False) -> float:
     return parse_seconds(text, name, allow_zero=allow_zero, example="5s")
 
 
-def _is_on(variable: str) -> bool:
-    return os.environ.get(variable, "").lower() in ("1", "t", "true")
+def _is_on(variable: str, *, flag: bool | None) -> bool:
+    """Return the value of a switch, or that of its variable if it is not given."""
+    return os.environ.get(variable, "").lower() in ("1", "t", "true") if flag is None else flag
 
 
 def _print_request(url: str, body: bytes) -> None:

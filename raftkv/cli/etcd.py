@@ -162,6 +162,8 @@ def with_environment(
                 warn(f"ignoring {variable}, which only `raftkv serve` reads")
             elif variable.startswith("ETCD_"):
                 warn(f"ignoring unrecognized environment variable {variable}")
+        elif _is_superseded(variable, name, given, environ):
+            warn(f"ignoring {variable}, as etcd 3.7 does, because its flag is set in another way")
         elif name not in flags or (has_file and not flags[name]):
             flags[name], origins[name] = environ[variable], variable
         elif name in origins and not has_file:
@@ -169,6 +171,13 @@ def with_environment(
         elif not has_file:
             raise given_twice(name, variable)
     return flags, origins
+
+
+def _is_superseded(variable: str, name: str, given: Mapping[str, str], environ: Mapping[str, str]) -> bool:
+    """Return whether a variable has a flag's former, experimental name, and the flag is set otherwise too."""
+    if not variable.startswith("ETCD_EXPERIMENTAL_") or len(ETCD_FLAGS[name].names) == 1:
+        return False
+    return name in given or bool(environ.get(variable.replace("EXPERIMENTAL_", "", 1)))
 
 
 def flags_help() -> str:

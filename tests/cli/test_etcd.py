@@ -17,6 +17,7 @@ import grpc
 import pytest
 
 from raftkv.cli.etcd import main, parse_flags, with_environment
+from raftkv.cli.main import main as raftkv_main
 from raftkv.client import SyncClient, Tls
 from raftkv.errors import RaftKvError
 from raftkv.lab.cluster import free_ports
@@ -159,6 +160,38 @@ def test_variables_set_flags_and_unknown_ones_are_reported(capsys):
         "RAFTKV_NAME",
     ]
     assert "secret" not in warnings
+
+
+@pytest.mark.parametrize("name", ["corrupt-check-time", "watch-progress-notify-interval"])
+@pytest.mark.parametrize("is_flag", [False, True], ids=["a variable", "a flag"])
+def test_an_experimental_variable_gives_way_to_the_new_name(capsys, name, is_flag):
+    suffix = name.upper().replace("-", "_")
+    variables = {f"ETCD_EXPERIMENTAL_{suffix}": "1h"} | ({} if is_flag else {f"ETCD_{suffix}": "2h"})
+    flags, _ = with_environment(parse_flags([f"--{name}=2h"] if is_flag else []), variables)
+    assert flags == {f"experimental-{name}": "2h"}
+    assert f"ignoring ETCD_EXPERIMENTAL_{suffix}" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("prefix", ["ETCD", "RAFTKV"])
+@pytest.mark.parametrize(
+    ("situation", "starts"),
+    [("first start", False), ("a file", False), ("complete flags", True), ("later start", True)],
+)
+def test_ignored_variables_of_member_add_found_no_cluster(capsys, monkeypatch, prefix, situation, starts):
+    monkeypatch.setattr("raftkv.server.main.run", lambda config: 0)
+    monkeypatch.setenv(f"{prefix}_INITIAL_CLUSTER_STATE", "existing")
+    words = ["--data-dir", "data"]
+    if situation == "a file":
+        Path("etcd.yml").write_text("data-dir: data\n")
+        words = ["--config-file", "etcd.yml"]
+    elif situation == "complete flags":
+        words += ["--name", "a", "--initial-cluster", "a=http://localhost:2380"]
+    elif situation == "later start":
+        Path("data/member/wal").mkdir(parents=True)
+        Path("data/member/wal/0000000000000001.wal").touch()
+    code = raftkv_main(["serve", *words]) if prefix == "ETCD" else main(words)
+    assert (code == 0, Path("data").exists()) == (starts, situation == "later start")
+    assert ("would found a new, empty cluster" in capsys.readouterr().err) != starts
 
 
 def test_a_flag_and_its_variable_conflict(capsys, monkeypatch):

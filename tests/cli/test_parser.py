@@ -6,6 +6,7 @@ import shlex
 import pytest
 
 from raftkv.cli.args import LazyHandler
+from raftkv.cli.connection import _given_tls
 from raftkv.cli.exits import Exit
 from raftkv.cli.main import main
 from raftkv.cli.parser import ALIASES, GROUPS, build_parser, walk
@@ -216,3 +217,42 @@ def test_history_key_and_history_check_coexist() -> None:
     assert parser.parse_args(["history", "--", "check"]).key == "check"
     check = parser.parse_args(["history", "check", "--model", "bank", "file"])
     assert check.files == ["file"]
+
+
+# ---------------------------------------------------------------- etcdctl's spellings
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("get a --prefix=true", {"prefix": True}),
+        ("get --prefix=false a b --keys-only=1", {"prefix": False, "keys_only": True, "key": "a"}),
+        ("get a --prefix --prefix=F", {"prefix": False}),
+        ("get a --prefix=false --from-key=true", {"prefix": False, "from_key": True}),
+        ("--hex=true get a", {"hex": True}),
+        ("--hex get a --hex=false", {"hex": False}),
+        ("get a --insecure-transport=0", {"secure_transport": True}),
+        ("put a -- --prev-kv=true", {"prev_kv": False, "value": "--prev-kv=true"}),
+        ("role grant-permission app --prefix=true readwrite /app/", {"prefix": True}),
+        ("endpoint --cluster status", {"cluster": True}),
+        ("endpoint --cluster=false -w table health", {"cluster": False, "write_out": "table"}),
+        ("user --user add list", {"user": "add"}),
+    ],
+)
+def test_switches_take_a_value_and_options_may_precede_a_nested_subcommand(line, expected):
+    words = shlex.split(line)
+    arguments = vars(build_parser(words[0]).parse_args(words))
+    assert {name: arguments[name] for name in expected} == expected
+
+
+def test_a_switch_with_another_value_is_a_usage_error(cli):
+    code, _, errors = cli("get", "a", "--prefix=yes")
+    assert code == Exit.USAGE
+    assert "--prefix=yes: write --prefix, --prefix=true or --prefix=false" in errors
+
+
+def test_a_switch_that_is_false_overrides_its_variable(monkeypatch):
+    monkeypatch.setenv("RAFTKV_INSECURE_SKIP_TLS_VERIFY", "true")
+    line = ["get", "a", "--cacert", "ca.pem"]
+    assert _given_tls(build_parser().parse_args(line)).trusts_all
+    assert not _given_tls(build_parser().parse_args([*line, "--insecure-skip-tls-verify=false"])).trusts_all

@@ -207,6 +207,8 @@ FEATURE_GATES = {
     "SetMemberLocalAddr": "",
     "FastLeaseKeepAlive": "",
     "PriorityRequest": "",
+    "AllAlpha": "",
+    "AllBeta": "",
 }
 """etcd's feature gates, each with the flag that means the same, if there is one."""
 
@@ -414,6 +416,7 @@ def _apply_feature_gates(text: str, given: dict[str, str], warn: Warn) -> None:
         gates[gate] = parse_switch(value)
         if gates[gate] is None:
             raise ConfigError(f"--feature-gates {part.strip()!r}: write {gate}=true or {gate}=false")
+    are_all_alpha_on = gates.pop("AllAlpha", False)
     for gate, is_on in gates.items():
         name = FEATURE_GATES[gate]
         row = ETCD_FLAGS[name].row if name else None
@@ -421,3 +424,7 @@ def _apply_feature_gates(text: str, given: dict[str, str], warn: Warn) -> None:
             warn(f"--feature-gates {gate} has no effect: {row.note if row else 'raftkv has no such feature'}")
         elif parse_switch(given.setdefault(name, str(is_on))) is not is_on:
             raise ConfigError(f"--feature-gates {gate} contradicts --{name}; use one of them")
+    if are_all_alpha_on:  # every gate that raftkv has is an alpha gate, and is off by default
+        for name in filter(None, FEATURE_GATES.values()):
+            if (row := ETCD_FLAGS[name].row) and row.treatment is HONOURED:
+                given.setdefault(name, "True")

@@ -7,6 +7,7 @@ import re
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from typing import TYPE_CHECKING
 
 from raftkv.cli.admin.etcd_flags import ALL_FLAGS, Warn, config_fields, usable_config
 from raftkv.cli.admin.flags import CHAOS_TOKEN, ETCD_FLAG_VARIABLES, given_twice, settings, unknown_variables
@@ -19,6 +20,9 @@ from raftkv.server.logs.sink import nonblocking_stderr
 from raftkv.server.logs.zap import WARNING_PREFIX
 from raftkv.server.runtime.gc import gc_suspended
 from raftkv.text.switches import parse_switch
+
+if TYPE_CHECKING:
+    from raftkv.server.config import Config
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -112,8 +116,26 @@ def _run(fields: Mapping[str, str]) -> int:
     else:
         os.environ["SSL_CERT_FILE"] = found
     config = usable_config(fields, warn)
+    if not (fields.get("initial_cluster") or fields.get("initial_cluster_state")):
+        _check_not_meant_to_join(config)
     if config.needs_lab:
         from raftkv.lab import member
 
         return member.run(config)
     return main.run(config)
+
+
+def _check_not_meant_to_join(config: "Config") -> None:
+    """Raise ConfigError if a member would found a cluster because it ignores what ``member add`` printed."""
+    from raftkv.server.datadir.layout import DataDir
+    from raftkv.server.datadir.survey import State, survey
+
+    for variable in ("ETCD_INITIAL_CLUSTER_STATE", "RAFTKV_INITIAL_CLUSTER_STATE"):
+        wants_to_join = os.environ.get(variable) == "existing"
+        if wants_to_join and survey(DataDir(config.data_folder), config.wal_dir).state is State.EMPTY:
+            raise ConfigError(
+                f"{variable}=existing is ignored here, so this member would found a new, empty cluster "
+                f"instead of joining one. `raftkv serve` reads RAFTKV_* variables, `raftkv-etcd` reads "
+                f"ETCD_* variables, and a configuration file replaces both. To join, give the settings that "
+                f"`member add` printed in that form; to found a cluster, unset {variable}"
+            )

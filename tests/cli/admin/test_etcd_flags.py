@@ -185,6 +185,20 @@ def test_a_value_that_only_etcd_takes_is_replaced_with_one_notice(line, field, v
     assert (getattr(config, field), len(notices)) == (value, 1)
 
 
+@pytest.mark.parametrize(
+    ("line", "is_on"),
+    [
+        ("--feature-gates AllAlpha=true", True),
+        ("--feature-gates AllAlpha=false,AllBeta=true", False),
+        ("--feature-gates InitialCorruptCheck=false,AllAlpha=true", False),
+        ("--feature-gates AllAlpha=false,InitialCorruptCheck=true", True),
+        ("--feature-gates AllAlpha=true --experimental-initial-corrupt-check=false", False),
+    ],
+)
+def test_the_gate_for_all_alpha_features_sets_those_that_are_not_given(line, is_on):
+    assert configured(line)[0].experimental_initial_corrupt_check is is_on
+
+
 def test_feature_gates_without_effect_get_a_notice():
     notices = configured("--feature-gates CompactHashCheck=true,SetMemberLocalAddr=false")[1]
     assert [line.split()[1] for line in notices] == ["CompactHashCheck", "SetMemberLocalAddr"]
