@@ -97,6 +97,10 @@ class BadTransferee(ProposalDropped):
     """The target of a leadership transfer is not a voter."""
 
 
+class NotCaughtUp(ProposalDropped):
+    """This member has just joined or started, and serves this request only once it has caught up."""
+
+
 class NotCapable(ProposalDropped):
     """A member runs a version that does not support this request."""
 

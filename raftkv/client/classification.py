@@ -53,6 +53,7 @@ _TEXTS = {
         "etcdserver: no leader",
         "etcdserver: rpc not supported for learner",
         "raft proposal dropped",
+        "raftkv: this member has not caught up with a leader yet",
     ),
     DECLINED: (
         "etcdserver: too many requests",

@@ -5,9 +5,9 @@ from collections.abc import Mapping
 from types import TracebackType
 from typing import Self
 
-from raftkv.errors import RaftKvError, TooManyBackups, TooManyRequests, TooManyStreams
+from raftkv.errors import NotSupportedForLearner, RaftKvError, TooManyBackups, TooManyRequests, TooManyStreams
 from raftkv.schema.methods import METHODS, Method
-from raftkv.server.api.status import DEADLINE_EXCEEDED, Status, status_of, unavailable
+from raftkv.server.api.status import DEADLINE_EXCEEDED, Status, learner_refusal, status_of, unavailable
 from raftkv.server.runtime.gc import forget_frames
 from raftkv.server.runtime.metrics import LIMIT_OF_ERROR, Histogram, Metrics
 
@@ -82,9 +82,10 @@ class CallCounts:
 class Call:
     """Context manager that records one call's messages, status code and duration."""
 
-    __slots__ = ("_begin", "_code", "_counts", "_metrics")
+    __slots__ = ("_begin", "_client_version", "_code", "_counts", "_metrics")
 
-    def __init__(self, counts: CallCounts, metrics: Metrics) -> None:
+    def __init__(self, counts: CallCounts, metrics: Metrics, client_version: str = UNKNOWN_VERSION) -> None:
+        self._client_version = client_version
         self._counts = counts
         self._metrics = metrics
         self._begin = metrics.now()
@@ -116,7 +117,10 @@ class Call:
 
     def reject(self, error: RaftKvError | TimeoutError) -> Status:
         """Record that the call failed with ``error``, and return the status for the client."""
-        return self.fail(_count_error(error, self._metrics))
+        status = _count_error(error, self._metrics)
+        if isinstance(error, NotSupportedForLearner):
+            status = learner_refusal(self._client_version)
+        return self.fail(status)
 
     def interrupt(self, error: RaftKvError | TimeoutError) -> Status:
         """Like ``reject``, for a stream: overload becomes Unavailable, so the client tries another member.
@@ -171,4 +175,4 @@ class CallMetrics:
             key = kind, version if len(self.versions) < MAX_VERSIONS else UNKNOWN_VERSION
             self.versions[key] = self.versions.get(key, 0) + 1
         counts.started += 1
-        return Call(counts, self._metrics)
+        return Call(counts, self._metrics, version)

@@ -35,7 +35,13 @@ from raftkv.server.api.status import CallFailed, status_of
 from raftkv.server.auth.principal import Caller, acting_as, with_client_address
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.streams import OpenStreams
-from raftkv.server.service.checks import NEEDS_NO_TOKEN, authorize, check_learner
+from raftkv.server.service.checks import (
+    NEEDS_NO_TOKEN,
+    SERVED_WHILE_JOINING,
+    authorize,
+    check_caught_up,
+    check_learner,
+)
 from raftkv.server.service.kv import is_key_read
 from raftkv.server.service.services import MemberServices
 from raftkv.server.state.auth.store import ANONYMOUS, Principal
@@ -149,7 +155,9 @@ class Routes:
     def _needs_no_check(self, options: CallOptions) -> bool:
         """Return whether ``_begin`` would pass any request with these options straight to its service."""
         node = self._node
-        if node.machine.auth.enabled or node.is_learner or (options.needs_leader and not node.has_leader):
+        if node.machine.auth.enabled or node.is_learner or node.is_joining:
+            return False
+        if options.needs_leader and not node.has_leader:
             return False
         return options.seconds is None or options.seconds >= MIN_TIMEOUT_SECONDS
 
@@ -162,6 +170,8 @@ class Routes:
         This is deliberately not a coroutine: each coroutine in the chain costs time whenever the call
         suspends and resumes.
         """
+        if self._node.is_joining and not isinstance(message, SERVED_WHILE_JOINING):
+            return self._answer_once_caught_up(route, message, options)
         if self._node.machine.auth.enabled and not isinstance(message, NEEDS_NO_TOKEN):
             return self._answer_user(route, message, options)
         if not route.is_batched and route.request in BLOCKING_REQUESTS:
@@ -169,6 +179,22 @@ class Routes:
         if options.address:
             return self._answer_login(route, message, options)
         return self._checked(route.call, message, options)
+
+    async def _answer_once_caught_up(self, route: Route[R], message: R, options: CallOptions) -> object:
+        """Serve a call on a member that is joining, and so does not even know the users yet.
+
+        Clients repeat a serializable read at another member, so that is refused. etcd's clients never repeat
+        a write or a txn, so the other calls wait.
+        """
+        check_learner(self._node, message)
+        check_caught_up(self._node, message)
+        if options.needs_leader and not self._node.has_leader:
+            raise NoLeader
+        check_deadline(options.seconds)
+        options = await asyncio.create_task(
+            self._catch_up(options)
+        )  # a batched call has no task for a timeout
+        return await self._begin(route, message, options)
 
     async def _answer_user(self, route: Route[R], message: R, options: CallOptions) -> object:
         caller, options = await self._caller_for(message, options)
@@ -202,8 +228,9 @@ class Routes:
         return call(message)
 
     def check(self, message: object) -> None:
-        """Raise RequestError if access is denied, or if a learner cannot serve this request."""
+        """Raise RequestError if access is denied, or if a learner or a joining member cannot serve this."""
         check_learner(self._node, message)
+        check_caught_up(self._node, message)
         authorize(self._node, message)
 
     async def caller_of(self, options: CallOptions) -> tuple[Caller, CallOptions]:

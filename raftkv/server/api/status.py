@@ -3,6 +3,7 @@
 Clients match on the exact texts, so these are etcd 3.5's, byte for byte.
 """
 
+import re
 from typing import NamedTuple
 
 from raftkv import errors
@@ -65,6 +66,7 @@ _FIXED: dict[type[errors.RaftKvError], Status] = {
     ),
     errors.UnhealthyCluster: Status(14, 503, "etcdserver: unhealthy cluster"),
     errors.NotSupportedForLearner: Status(14, 503, "etcdserver: rpc not supported for learner"),
+    errors.NotCaughtUp: Status(14, 503, "raftkv: this member has not caught up with a leader yet"),
     errors.SessionExpired: Status(2, 500, "mutex: session is expired"),
     errors.ElectionNoLeader: Status(2, 500, "election: no leader"),
     errors.ElectionNotLeader: Status(2, 500, "election: not leader"),
@@ -133,6 +135,17 @@ def http_statuses() -> list[int]:
 def unavailable(text: str) -> Status:
     """Return an Unavailable status, after which etcd's clients reopen a stream at any member."""
     return Status(14, 503, text)
+
+
+def learner_refusal(client_version: str) -> Status:
+    """Return a learner's refusal of a unary call, for a client that names this version of etcd's API.
+
+    etcd's Go clients try another endpoint only after the code that their own release of etcd sends.
+    """
+    refusal = _FIXED[errors.NotSupportedForLearner]
+    version = re.match(r"v?([0-9]+)\.([0-9]+)", client_version)
+    is_newer = version is not None and (int(version[1]), int(version[2])) >= (3, 6)
+    return Status(9, 400, refusal.text) if is_newer else refusal
 
 
 def status_of(error: errors.RaftKvError) -> Status:

@@ -18,12 +18,18 @@ class ClientGone(Exception):
 
 @asynccontextmanager
 async def stream_scope(
-    node: Node, seconds: float | None, transport: asyncio.BaseTransport | None, *, needs_leader: bool
+    node: Node,
+    seconds: float | None,
+    transport: asyncio.BaseTransport | None,
+    *,
+    needs_leader: bool,
+    is_finite: bool = False,
 ) -> AsyncIterator[Callable[[Exception], None]]:
     """Register an open stream, and interrupt the block when the stream must end.
 
     Yields a function that ends the stream with a given error. Raises that error, NoLeader, NodeStopped,
-    TooManyStreams, or TimeoutError after ``seconds``. ``transport`` identifies the client.
+    TooManyStreams, or TimeoutError after ``seconds``. ``transport`` identifies the client. For
+    ``is_finite``, see ``OpenStreams.add``.
     """
     ended: list[Exception] = []
     try:
@@ -34,7 +40,9 @@ async def stream_scope(
                 if not limit.expired():
                     limit.reschedule(0.0)
 
-            node.streams.add(end, needs_leader=needs_leader, address=address_of(transport))
+            node.streams.add(
+                end, needs_leader=needs_leader, address=address_of(transport), is_finite=is_finite
+            )
             try:
                 if needs_leader and not node.has_leader:
                     await node.streams.wait_for_leader(lambda: node.has_leader)

@@ -63,6 +63,7 @@ from raftkv.server.node.tasks.compactor import PhysicalCompactor
 from raftkv.server.node.tasks.corruption import CorruptionCheck
 from raftkv.server.node.tasks.leader_proposals import LeaderProposals
 from raftkv.server.node.tasks.lessor import Lessor, lease_id_of
+from raftkv.server.node.tasks.publisher import is_published
 from raftkv.server.node.tasks.quota import Quota
 from raftkv.server.node.transfer import LeadershipTransfer
 from raftkv.server.node.transport import Handshake, Introduction, PeerAccess, SnapshotChunk, Transport
@@ -143,6 +144,12 @@ class Node:
         self.tokens = tokens or SimpleTokens(self.machine, config.auth_token_ttl, loop.time, last_index)
         self._wake = asyncio.Event()
         self._stopping = False
+        self.is_joining = self.member_id not in core.status().configuration.members
+        """Whether this member started without its own addition in its log, and has yet to catch up.
+
+        Until then its store is empty, or in a state from before it became a member.
+        """
+        self.has_had_leader = False
         self._recovered, self._recovered_index = asyncio.Event(), core.status().commit_index
         context = NodeContext(
             config=config,
@@ -371,6 +378,7 @@ class Node:
         if self._stopping:
             raise NodeStopped("the member is stopping")
         await self._barrier.wait()
+        self.is_joining = False
 
     async def snapshot_now(self) -> None:
         """Take a snapshot and compact the log before it. Raises NoSpace, NodeStopped."""
@@ -484,6 +492,8 @@ class Node:
         self.compactor.applied()
         if self.watches.behind:
             self.watchers_behind.set()
+        if self.is_joining and is_published(self.config, self.member_id, self.machine):
+            self.is_joining = False  # it has proposed that entry itself, so it has all from before its start
         if applied.index >= self._recovered_index and not self._recovered.is_set():
             self._waiters.stay_ahead_of(*self.machine.sessions.newest(self.member_id))
             self._recovered.set()
@@ -528,6 +538,7 @@ class Node:
         else:
             self.lessor.demote()
         if leader != NO_NODE:
+            self.has_had_leader = True
             self._proposals.resubmit_all()
             self._barrier.retry_round()
             self._wake.set()

@@ -16,6 +16,7 @@ End = Callable[[RaftKvError], None]
 class _Stream(NamedTuple):
     needs_leader: bool
     address: str
+    is_finite: bool
 
 
 class OpenStreams:
@@ -40,15 +41,19 @@ class OpenStreams:
     def __len__(self) -> int:
         return len(self._streams)
 
-    def add(self, end: End, *, needs_leader: bool = False, address: str = "") -> None:
+    def add(
+        self, end: End, *, needs_leader: bool = False, address: str = "", is_finite: bool = False
+    ) -> None:
         """Register a stream. Unless it is removed first, ``end`` is called once with the error that ends it.
 
-        Raises NodeStopped, TooManyStreams.
+        A stream that ``is_finite`` ends by itself, and clients do not repeat it. So when the member stops, it
+        gets the same time to finish as a unary call. Raises NodeStopped, TooManyStreams.
         """
-        self._check_running()
+        if not is_finite:
+            self._check_running()
         if len(self._streams) >= self._max_streams:
             self._evict_for(address)
-        self._streams[end] = _Stream(needs_leader, address)
+        self._streams[end] = _Stream(needs_leader, address, is_finite)
         own = self._by_address.setdefault(address, {})
         own[end] = None
         if self._is_more_than_half(len(own)):
@@ -141,11 +146,12 @@ class OpenStreams:
                 self._leader_waits.popitem()[0].reschedule(0.0)
 
     def stop(self) -> None:
-        """End all streams and waits and reject new ones, because the member is stopping."""
+        """End all waits and endless streams and reject new ones, because the member is stopping."""
         self._is_stopped = True
         while self._waits:
             self._waits.popitem()[0].reschedule(0.0)
-        self._end(list(self._streams), NodeStopped("the member is stopping"))
+        endless = [end for end, stream in self._streams.items() if not stream.is_finite]
+        self._end(endless, NodeStopped("the member is stopping"))
 
     def _end(self, streams: list[End], error: RaftKvError) -> None:
         for end in streams:

@@ -11,9 +11,17 @@ from contextlib import aclosing
 from functools import partial
 from typing import Any, Final
 
-from raftkv.errors import InvalidRequest, RaftKvError
+from raftkv.errors import (
+    InvalidAuthToken,
+    InvalidRequest,
+    NoLeader,
+    NotCaughtUp,
+    RaftKvError,
+    RequestTimedOut,
+)
 from raftkv.schema import protobuf
 from raftkv.schema.auth import AuthenticateRequest
+from raftkv.schema.kv import RangeRequest
 from raftkv.schema.watch import WatchRequest
 from raftkv.server.api.batches import BatchedCall
 from raftkv.server.api.call_metrics import VERSION_HEADER, Call, is_overloaded
@@ -45,7 +53,7 @@ from raftkv.server.api.status import (
     unavailable,
 )
 from raftkv.server.api.stream_scope import ClientGone, stream_scope
-from raftkv.server.auth.principal import acting_as
+from raftkv.server.auth.principal import Caller, acting_as
 from raftkv.server.node.node import Node
 from raftkv.server.node.renewals import MAX_BATCH_LEASES
 from raftkv.server.service.checks import MESSAGE_OVERHEAD_BYTES, NEEDS_NO_TOKEN
@@ -63,7 +71,7 @@ CONTENT_TYPE: Final = "application/grpc"
 NOT_READING: Final = unavailable("raftkv: the client did not read its stream in time")
 
 BACKOFF_SECONDS: Final = 0.1
-"""Delay before a stream ends at a limit: etcd's Go client 3.5.1 opens the next one without any backoff."""
+"""Delay before a stream ends with an error that lasts: etcd's Go client 3.5.1 opens the next one at once."""
 
 
 class GrpcCalls:
@@ -163,11 +171,22 @@ class GrpcCalls:
                 with self._budgets.while_waiting(request):
                     response = await self._routes.answer(route, request, options)
             except (RaftKvError, TimeoutError) as error:
-                stream.end(replies.trailers_only(call.reject(error)))
+                stream.end(replies.trailers_only(call.reject(self._as_retryable(route, error))))
                 return
             unsent = self._send_now(call, stream, response, is_small=is_small)
             if unsent is not None:
                 await self._long_responses.send(call, stream, unsent)
+
+    def _as_retryable(self, route: AnyRoute, error: RaftKvError | TimeoutError) -> RaftKvError | TimeoutError:
+        """Return the error for a watch or a login, on a member that etcd would not let clients reach yet.
+
+        etcd's Go clients give up their watches if either fails with one of etcd's texts, such as "no leader".
+        """
+        is_starting = self._node.is_joining or not self._node.has_had_leader
+        ends_watches = route.request in (WatchRequest, AuthenticateRequest)
+        if is_starting and ends_watches and isinstance(error, NoLeader | RequestTimedOut):
+            return NotCaughtUp()
+        return error
 
     def _send_now(self, call: Call, stream: Stream, response: object, *, is_small: bool) -> object | None:
         """Send a response if that needs no waiting. Else return it, as bytes if it has been encoded.
@@ -208,11 +227,13 @@ class GrpcCalls:
             requests = (self._batches if batched else self._requests)(route, reader, stream, call)
             try:
                 check_deadline(options.seconds)
-                caller, options = await self._routes.caller_of(
-                    options._replace(token="") if route.request in NEEDS_NO_TOKEN else options
-                )
+                caller, options = await self._caller_of(route, options)
                 scope = stream_scope(
-                    self._node, options.seconds, stream.transport, needs_leader=options.needs_leader
+                    self._node,
+                    options.seconds,
+                    stream.transport,
+                    needs_leader=options.needs_leader,
+                    is_finite=route.request is RangeRequest,
                 )
                 if isinstance(route, StreamRoute):
                     responses = self._responses(route, requests)
@@ -225,8 +246,9 @@ class GrpcCalls:
                                 await sender.send(self._messages(response))
                             elif unsent := sender.send_now(map(protobuf.encode, response)):
                                 await sender.flush([unsent])
-            except (RaftKvError, TimeoutError) as error:
-                if is_overloaded(error):
+            except (RaftKvError, TimeoutError) as cause:
+                error = self._as_retryable(route, cause)
+                if is_overloaded(error) or isinstance(error, NotCaughtUp):
                     reader.close()
                     await asyncio.sleep(BACKOFF_SECONDS)
                 sender.end(call.interrupt(error))
@@ -234,6 +256,21 @@ class GrpcCalls:
                 sender.end(call.fail(NOT_READING))
             else:
                 sender.end(None)
+
+    async def _caller_of(self, route: AnyRoute, options: CallOptions) -> tuple[Caller, CallOptions]:
+        """Authenticate a streaming call, as ``Routes.caller_of`` does.
+
+        As in etcd, a watch stream stays open with an invalid token, and each of its watches is refused. Only
+        that answer makes jetcd log in again.
+        """
+        if route.request in NEEDS_NO_TOKEN:
+            options = options._replace(token="")
+        try:
+            return await self._routes.caller_of(options)
+        except InvalidAuthToken:
+            if route.request is not WatchRequest:
+                raise
+            return partial(self._routes.principal_of, options.token, options.name), options
 
     async def _responses(
         self, route: StreamRoute, requests: AsyncGenerator[Any, None]

@@ -14,12 +14,14 @@ from raftkv.lab.sim.world.handlers import on
 from raftkv.lab.sim.world.wire import UNARY_METHODS, DeadlineExceeded, InternalError
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import NO_NODE
+from raftkv.schema.auth import AuthenticateRequest
 from raftkv.schema.election import LeaderRequest
-from raftkv.schema.kv import RangeRequest
+from raftkv.schema.kv import RangeRequest, TxnRequest
 from raftkv.schema.lease import LeaseKeepAliveRequest
 from raftkv.schema.maintenance import SnapshotRequest
 from raftkv.schema.methods import BLOCKING_REQUESTS
 from raftkv.schema.watch import WatchRequest
+from raftkv.server.node.tasks.publisher import is_published
 
 OPTIONS = "call options"
 STATUS = "call status"
@@ -34,6 +36,9 @@ ROUNDING_SECONDS = 2e-5
 
 SLOW_TO_CANCEL = (*BLOCKING_REQUESTS, SnapshotRequest)
 """Calls that first remove their key from a queue, or their file from a disk that may hang."""
+
+
+READ_THE_STORE = (RangeRequest, TxnRequest, SnapshotRequest, WatchRequest)
 
 
 @dataclass(slots=True)
@@ -134,7 +139,8 @@ class _RefusedRenewals:
 class CallErrorCheck(StepCheck):
     """Requires a reason for the error that ends a stream, since its client simply opens another one.
 
-    The errors of a member that is stopping or has too many streams are judged for unary calls too.
+    The errors of a member that is stopping, has not caught up or has too many streams are judged for unary
+    calls too. So is the absence of such an error on a member that has yet to join.
     """
 
     def start(self) -> None:
@@ -143,6 +149,9 @@ class CallErrorCheck(StepCheck):
         self._led_at = self.probe.local_time()  # the last tick with a leader
         self._long_leaderless_at = -inf  # when the member was last leaderless for too long
         self._crowded_at = -inf  # when the member last had more streams than it allows
+        self._began_outside = self.node.member_id not in self.node.status().configuration.members
+        self._has_had_leader = False
+        self._early: set[ClientStream] = set()  # the open calls that arrived before the member had caught up
         self._just_closed: list[int] = [0] * SLACK_TICKS  # streams by tick; the member may still count them
         self._refused_renewals = self.world.get(_RefusedRenewals)
         self.probe.around_checkpoint_clearing(self._refused_renewals.record)
@@ -156,6 +165,9 @@ class CallErrorCheck(StepCheck):
         if self.node.has_leader:
             self._led_at = self.probe.local_time()
 
+    def leader_changed(self, leader: int, term: int) -> None:
+        self._has_had_leader |= leader != NO_NODE
+
     def _note_leaderless_time(self) -> None:
         now, limit = self.probe.local_time(), LEADERLESS_TIMEOUTS * self.node.config.election_timeout / 1000
         if now - self._led_at >= limit - ROUNDING_SECONDS:
@@ -163,6 +175,10 @@ class CallErrorCheck(StepCheck):
 
     def _opened(self, stream: ClientStream) -> None:
         """Begin to follow a stream, and note whether the member now has too many."""
+        node, may_end_watches = self.node, isinstance(stream.call.request, WatchRequest | AuthenticateRequest)
+        is_joining = self._began_outside and not is_published(node.config, node.member_id, node.machine)
+        if is_joining or (may_end_watches and not self._has_had_leader):
+            self._early.add(stream)
         # A streaming method counts as a stream even if the client uses it for a single request.
         if not stream.is_unary or type(stream.call.request) not in UNARY_METHODS:
             self._idle_since[stream] = self.probe.local_time()
@@ -173,6 +189,21 @@ class CallErrorCheck(StepCheck):
         if stream in self._idle_since:
             self._idle_since[stream] = self.probe.local_time()
             self._has_responded.add(stream)
+        if stream in self._early and isinstance(stream.call.request, READ_THE_STORE):
+            self._check_has_joined(stream)
+
+    def _check_has_joined(self, stream: ClientStream) -> None:
+        """Fail if a new member answers from its store although it has not even applied its own addition."""
+        member, applied = self.node.member_id, self.node.applier.applied.configuration
+        # A second voter can catch up before its addition is committed, because that needs its own vote.
+        if (
+            self._began_outside
+            and member not in (*applied.members, *applied.removed)
+            and len(applied.voters) != 1
+        ):
+            self.fail(
+                STATUS, "answered from its store before it had joined the cluster", **stream.call.facts()
+            )
 
     def _closed(self, stream: ClientStream) -> None:
         """Check the error with which a call has ended, and stop following it."""
@@ -181,6 +212,7 @@ class CallErrorCheck(StepCheck):
         if isinstance(error, errors.RaftKvError) and (objection := self._objection(stream, error)):
             what = "call" if stream.is_unary else "stream"
             self.fail(STATUS, f"ended a {what} with '{error}', although {objection}", **stream.call.facts())
+        self._early.discard(stream)
         if self._idle_since.pop(stream, None) is not None:
             self._has_responded.discard(stream)
             self._just_closed[-1] += 1
@@ -194,6 +226,8 @@ class CallErrorCheck(StepCheck):
         call = stream.call
         if isinstance(error, errors.NodeStopped):
             return "" if self.probe.is_stopping else "it was not stopping"
+        if isinstance(error, errors.NotCaughtUp):
+            return "" if stream in self._early else "it had caught up"
         if isinstance(error, errors.TooManyStreams):
             is_true = self._crowded_at >= call.clock_before and stream not in self._has_responded
             return "" if is_true else "it had room for the stream"

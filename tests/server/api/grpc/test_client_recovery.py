@@ -1,0 +1,108 @@
+"""The answers after which etcd's Go client and jetcd log in again, or try another member."""
+
+import pytest
+from grpclib import GRPCError
+from grpclib.const import Status
+from grpclib.exceptions import StreamTerminatedError
+
+from raftkv.errors import RequestTimedOut
+from raftkv.schema.auth import AuthenticateRequest
+from raftkv.schema.kv import PutRequest, RangeRequest
+from raftkv.schema.watch import WatchCreateRequest, WatchRequest
+from raftkv.server.service import kv
+from tests.server.api.auth_member import SIGNED, SIMPLE, member
+from tests.server.api.grpc.client import call, connected, duplex, streamed
+from tests.server.service.fake_node import MEMBER
+
+WATCH, CREATE = "etcdserverpb.Watch/Watch", WatchRequest(create_request=WatchCreateRequest(b"a"))
+NOT_CAUGHT_UP = "raftkv: this member has not caught up with a leader yet"
+
+
+@pytest.mark.parametrize("kind", [SIMPLE, SIGNED])
+@pytest.mark.parametrize("is_forged", [False, True], ids=["expired", "forged"])
+async def test_each_watch_with_an_invalid_token_is_refused_and_gets_no_event(kind, is_forged):
+    async with member(kind) as here, connected(here.port) as channel:
+        token = here.forged() if is_forged else here.token_of("ann", expired=True)
+        async with duplex(channel, WATCH, metadata={"token": token}) as stream:
+            for _ in range(2):
+                await stream.send_message(CREATE)
+                reply = await stream.recv_message()
+                assert (reply.watch_id, reply.created, reply.canceled, reply.events) == (-1, True, True, [])
+                assert reply.cancel_reason.endswith("Unauthenticated desc = etcdserver: invalid auth token")
+                await here.apply(PutRequest(b"a"))
+            await stream.cancel()
+
+
+@pytest.mark.parametrize(
+    ("version", "code"),
+    [
+        *((old, Status.UNAVAILABLE) for old in ("", "3.4", "3.5", "3.5.30", "unknown", "3")),
+        *((new, Status.FAILED_PRECONDITION) for new in ("3.6", "3.7", "3.7.4", "3.10", "4.0")),
+    ],
+)
+async def test_a_learner_refuses_with_the_code_that_the_clients_release_retries(channel, node, version, code):
+    node.learners = (MEMBER,)
+    metadata = {"client-api-version": version} if version else {}
+    for method, request in (("Put", PutRequest(b"a")), ("Range", RangeRequest(b"a"))):
+        with pytest.raises(GRPCError, match="rpc not supported for learner") as caught:
+            await call(channel, f"etcdserverpb.KV/{method}", request, metadata=metadata)
+        assert caught.value.status == code
+    assert (await end_of_watch(channel, metadata)).status == Status.UNAVAILABLE  # no other code resumes it
+
+
+async def end_of_watch(channel, metadata):
+    async def watch():
+        async with duplex(channel, WATCH, metadata=metadata) as stream:
+            await stream.send_message(CREATE)
+            await stream.recv_message()
+
+    with pytest.raises(GRPCError) as caught:
+        await watch()
+    return caught.value
+
+
+@pytest.mark.parametrize("has_had_leader", [False, True])
+async def test_only_a_member_that_has_had_a_leader_ends_watches_and_logins_with_etcds_texts(
+    channel, node, has_had_leader
+):
+    """Go clients give up their watches after such a text. etcd accepts no client before its first leader."""
+    node.leader, node.has_had_leader, node.fail_barrier = 0, has_had_leader, RequestTimedOut()
+    node.streams.tick(0.0, has_leader=False)  # long ago
+    needs_leader = {"hasleader": "true"}
+    texts = [(await end_of_watch(channel, needs_leader)).message]
+    for metadata in (needs_leader, {}):
+        with pytest.raises(GRPCError) as caught:
+            await call(
+                channel, "etcdserverpb.Auth/Authenticate", AuthenticateRequest("a", "b"), metadata=metadata
+            )
+        assert caught.value.status == Status.UNAVAILABLE
+        texts.append(caught.value.message)
+    etcds = ["etcdserver: no leader", "etcdserver: no leader", "etcdserver: request timed out"]
+    assert texts == (etcds if has_had_leader else [NOT_CAUGHT_UP] * 3)
+
+
+async def test_a_range_stream_may_finish_while_the_member_stops(channel, node):
+    for number in range(40):  # more than the client's window
+        node.machine.store.put(PutRequest(b"a%d" % number, bytes(kv.RANGE_CHUNK_BYTES)))
+    async with streamed(channel, "etcdserverpb.KV/RangeStream") as stream:
+        await stream.send_message(RangeRequest(b"a", b"b"), end=True)
+        chunks = [await stream.recv_message()]
+        node.streams.stop()
+        chunks += [chunk async for chunk in stream]
+    assert sum(len(chunk.range_response.kvs) for chunk in chunks) == 40
+
+
+async def test_a_range_stream_that_is_not_read_does_not_hold_up_a_stop(channel, node, clients):
+    for number in range(40):
+        node.machine.store.put(PutRequest(b"a%d" % number, bytes(kv.RANGE_CHUNK_BYTES)))
+
+    async def read_across_the_stop():
+        async with streamed(channel, "etcdserverpb.KV/RangeStream") as stream:
+            await stream.send_message(RangeRequest(b"a", b"b"), end=True)
+            await stream.recv_message()
+            await clients.stop(0.01)
+            return [chunk async for chunk in stream]
+
+    with pytest.raises((GRPCError, StreamTerminatedError)):
+        await read_across_the_stop()
+    assert len(node.streams) == 0
