@@ -326,7 +326,8 @@ class LocalCluster:
         listed = fetch_member_list([self.layout.member(name)], _STATUS_SECONDS)
         voters = [one.peer_url for one in listed if not one.is_learner]
         voters = voters or [member.peer_url for member in self.layout.members]
-        running = [one for one in self.processes() if one.pid and not one.paused and one.peer_url in voters]
+        silent = self.silent_members()
+        running = [one for one in self.layout.members if one.name not in silent and one.peer_url in voters]
         return len(running) > len(voters) // 2
 
     def transfer(self, name: str) -> str:
@@ -561,6 +562,8 @@ class LocalCluster:
             raise NotOurs(f"{directory} is a symbolic link that raftkv did not create")
         directory.mkdir(mode=0o700, exist_ok=True)
         self.layout.failure_file(member).unlink(missing_ok=True)
+        if member.name in self.layout.have_run:  # if that was inferred from a missing log, it must stay known
+            self.layout.answered_file(member).touch()
         log = self.layout.log(member)
         if log.exists() and log.stat().st_size > _MAX_LOG_BYTES:
             log.replace(log.with_name("log.1"))
@@ -619,10 +622,8 @@ class LocalCluster:
             return lost
         if lost or layout.changed:
             self._say("the data of all members is missing, so the cluster starts empty")
-            # There is no cluster left to join, so today's members found one.
-            self._save(layout._replace(changed=False, have_run=frozenset()))
-            for member in layout.members:
-                layout.answered_file(member).unlink(missing_ok=True)
+        if layout.changed:  # there is no cluster left to join, so today's members found one
+            self._save(layout._replace(changed=False))
         return []
 
     def _check_no_majority_beside(self, forced: MemberPlace) -> None:
@@ -647,16 +648,10 @@ class LocalCluster:
         """Return the error for members that did not start, with each one's cause and the advice."""
         from raftkv.lab.cluster import recovery  # imports much of the server
 
-        diagnosis = self._diagnose()
-        if had_flags and members[0] not in diagnosis.causes:  # without them, it may well start
-            return MemberDied(recovery.describe_exit(self.layout, members[0]))
-        lines = [recovery.record_failure(diagnosis, member) for member in members]
-        if self.roles().leader:
-            running = [member for member in diagnosis.running if member not in members]
-            lines.append(f"the cluster is running with {names_of(running)}")
-        lines += dict.fromkeys(recovery.for_stopped_member(diagnosis, member) for member in members)
+        if had_flags:
+            return MemberDied(recovery.explain_start_with_flags(self._diagnose(), members[0]))
         kind = DataLost if any(map(self.layout.has_lost_data, members)) else MemberDied
-        return kind("\n".join(lines))
+        return kind(recovery.explain_start(self._diagnose(), members, has_leader=bool(self.roles().leader)))
 
     def _check_own_ports(self, members: Sequence[MemberPlace]) -> None:
         creation.check_ports(members, lambda: advice.for_ports_of_existing_cluster(self.layout))

@@ -6,6 +6,7 @@ server, so import it only when a member is not running.
 
 import asyncio
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 from typing import NamedTuple
 
@@ -56,6 +57,8 @@ class Diagnosis:
     def has_majority(self) -> bool:
         """Whether a majority of the voters is running or can start."""
         able = {member.peer_url for member in self.layout.members if member not in self.causes}
+        # A member that has run at an address of its own is its user's to start.
+        able |= {one.peer_url for one in self._at_other_addresses() if one.name}
         voters = [one.peer_url for one in self.listed if not one.is_learner]
         voters = voters or [member.peer_url for member in self.layout.members]
         return len(able.intersection(voters)) > len(voters) // 2
@@ -63,8 +66,7 @@ class Diagnosis:
     @property
     def unstarted(self) -> list[ListedMember]:
         """The members that ``member add`` has added at an address of their own, and that have never run."""
-        own_urls = {member.peer_url for member in self.layout.members}
-        return [one for one in self.listed if not one.name and one.peer_url not in own_urls]
+        return [one for one in self._at_other_addresses() if not one.name]
 
     def is_awaited(self, member: MemberPlace) -> bool:
         """Return whether the cluster lists a member that has yet to join, and so admits it without data."""
@@ -79,16 +81,17 @@ class Diagnosis:
         readable = filter(None, map(self._survivor, self.layout.members))
         return max(readable, key=lambda one: (one.last_entry, not one.was_removed), default=None)
 
+    def _at_other_addresses(self) -> list[ListedMember]:
+        own_urls = {member.peer_url for member in self.layout.members}
+        return [one for one in self.listed if one.peer_url not in own_urls]
+
     def _cause(self, member: MemberPlace) -> str:
         """Return why a member cannot start, or "" if it can, or is running."""
         entry = next((one for one in self.listed if one.peer_url == member.peer_url), None)
         if self.listed and entry is None and member not in self.running:
             return f"{member.name} is no longer a member of the cluster"
         if self.layout.has_lost_data(member):
-            return (
-                f"the data of {member.name} is missing from {self.layout.data(member)}, and an empty member "
-                f"with that name might vote twice"
-            )
+            return f"the data of {member.name} is missing from {self.layout.data(member)}"
         if member in self.running:
             return ""
         survivor = self._survivor(member)
@@ -102,9 +105,12 @@ class Diagnosis:
 
     def _survivor(self, member: MemberPlace) -> Survivor | None:
         """Read a member's data, once. Return None if it has none, or is ``unreadable``."""
+        if self.layout.unsettled_moves():
+            return None  # its files may still have the old ports, until the next start settles the move
         if member not in self._survivors and self.layout.has_data(member):
             try:
-                self._survivors[member] = asyncio.run(_read(self.layout, member))
+                with ThreadPoolExecutor(1) as pool:  # the caller's thread may run an event loop
+                    self._survivors[member] = pool.submit(asyncio.run, _read(self.layout, member)).result()
             except (RaftKvError, OSError) as error:
                 self._survivors[member], self.unreadable[member] = None, first_sentence(str(error))
         return self._survivors.get(member)

@@ -109,7 +109,8 @@ class Layout(NamedTuple):
     def has_data(self, member: MemberPlace) -> bool:
         """Return whether the member has any of the files without which it would start as a new one."""
         directory = self.data(member) / "member"
-        return any(any(directory.glob(pattern)) for pattern in ("wal/*.wal", "snap/*", "raftkv/*"))
+        patterns = ("wal/*.wal", "snap/identity.json", "snap/*.snap*", "snap/db", "raftkv/member*")
+        return any(any(directory.glob(pattern)) for pattern in patterns)
 
     def has_lost_data(self, member: MemberPlace) -> bool:
         """Return whether the member once had data, and has none now."""

@@ -14,19 +14,40 @@ from raftkv.lab.cluster.layout import Layout, MemberPlace, names_of
 from raftkv.lab.cluster.status import ListedMember, needs_login
 
 
-def record_failure(diagnosis: Diagnosis, member: MemberPlace) -> str:
+def explain_start(diagnosis: Diagnosis, members: Sequence[MemberPlace], *, has_leader: bool) -> str:
+    """Return why members did not start, and what to do. Record that they failed."""
+    lines = [_record_failure(diagnosis, member) for member in members]
+    if any(map(diagnosis.layout.has_lost_data, members)):
+        lines.append("a member that has run must not start empty, because it might vote twice")
+    if has_leader:
+        running = [member for member in diagnosis.running if member not in members]
+        lines.append(f"the cluster is running with {names_of(running)}")
+    lines += dict.fromkeys(for_stopped_member(diagnosis, member) for member in members)
+    return "\n".join(lines)
+
+
+def explain_start_with_flags(diagnosis: Diagnosis, member: MemberPlace) -> str:
+    """Like ``explain_start``, but the flags may be the cause, so give the member's own reason."""
+    reason = _describe_exit(diagnosis.layout, member)
+    cure = for_stopped_member(diagnosis, member) if member in diagnosis.causes else ""
+    if not cure or f"restart {member.name} --" in cure:  # that may be the very command that has failed
+        cure = f"see: {command_hint(f'logs {member.name}')}"
+    return f"{reason}\n{cure}"
+
+
+def _record_failure(diagnosis: Diagnosis, member: MemberPlace) -> str:
     """Return why a member did not start. Store that it failed, so that later advice does not repeat that."""
     layout = diagnosis.layout
     if member in diagnosis.causes:
         if layout.has_data(member):
             layout.failure_file(member).touch()  # without the cause, which no longer holds after a repair
         return diagnosis.causes[member]
-    cause = describe_exit(layout, member)
+    cause = _describe_exit(layout, member)
     layout.failure_file(member).write_text(cause.splitlines()[0], encoding="utf-8")
     return cause
 
 
-def describe_exit(layout: Layout, member: MemberPlace) -> str:
+def _describe_exit(layout: Layout, member: MemberPlace) -> str:
     """Return the reason that a member has logged for exiting during its start, or else the end of its log."""
     log = layout.log(member)
     reason = "".join(tail(log, 1).lines).partition(f" {member.name}: stopped: ")[2]
@@ -47,11 +68,13 @@ def for_stopped_member(diagnosis: Diagnosis, member: MemberPlace) -> str:
             return _for_added_member(diagnosis, member)
     if not diagnosis.has_majority:
         return _for_lost_majority(diagnosis)
-    if member in diagnosis.causes or (diagnosis.causes and not diagnosis.running):
+    # Commands that start the other members must not include one whose start has just failed.
+    failed = [one for one in layout.members if layout.start_failure(one) and one not in diagnosis.running]
+    if member in failed or (failed and member in diagnosis.causes):
+        return _for_unknown_cause(diagnosis, member if member in failed else failed[0])
+    if member in diagnosis.causes or (diagnosis.causes and not diagnosis.running and not failed):
         return _for_replacement(diagnosis, list(diagnosis.causes))
-    if layout.start_failure(member):
-        return _for_unknown_cause(diagnosis, member)
-    if not diagnosis.running and not any(map(layout.start_failure, layout.members)):
+    if not diagnosis.running and not failed:
         return f"start the cluster with: {command_hint('up')}"
     return f"start it with: {command_hint(f'restart {member.name}')}"
 
@@ -83,14 +106,18 @@ def _for_replacement(diagnosis: Diagnosis, members: Sequence[MemberPlace]) -> st
     # ``add`` needs every voter to be connected.
     changes = [f"member remove {one.member_id:x}" for one in diagnosis.unstarted] + _replacing(members)
     steps = [*_starting(diagnosis, without=members), *_with_login_if_needed(diagnosis, changes)]
-    them = "it" if len(members) == 1 else "them"
-    return f"replace {names_of(members)}: {commands(steps)}\nor, to go on without {them}, leave out `add`"
+    directories = "its directory" if len(members) == 1 else "their directories"
+    return (
+        f"replace {names_of(members)}: {commands(steps)}\n"
+        f"that deletes {directories}; to go on with fewer members, leave out `add`"
+    )
 
 
 def _for_unknown_cause(diagnosis: Diagnosis, member: MemberPlace) -> str:
     """Return the advice for a member whose last start failed, although its data looks sound."""
     layout = diagnosis.layout
-    advice = f"remove that cause before you start it again; see: {command_hint(f'logs {member.name}')}"
+    logs = command_hint(f"logs {member.name}")
+    advice = f"find out why {member.name} exited before you start it again; see: {logs}"
     failed = [one for one in layout.members if one in diagnosis.causes or layout.start_failure(one)]
     # A student's core fails for reasons of its own, and a new member would run it too.
     if layout.core_of(member) or 2 * len(failed) >= len(layout.members):

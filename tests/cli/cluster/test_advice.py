@@ -101,6 +101,7 @@ def test_a_lost_learner_does_not_cost_a_stopped_cluster_its_majority(command):
     must(command, "down")
     shutil.rmtree(command.root / "n3" / "data")
     assert "--force-new-cluster" not in command("doctor").stdout + command("up").stderr
+    must(command, "down")
     follow(command, "is missing from")
     assert must(command, "get", "colour") == "colour\nred\n"
 
@@ -218,6 +219,15 @@ def test_advice_for_n3_depends_on_the_data_and_the_member_list(tmp_path, with_da
     if entry in ("learner", "voter"):
         listed.append(ListedMember("", n3.peer_url, is_learner=entry == "learner"))
     assert expected in recovery.for_stopped_member(Diagnosis(layout, listed), n3)
+
+
+def test_a_voter_that_has_run_at_another_address_counts_toward_the_majority(tmp_path):
+    layout = plan(tmp_path, 1)
+    (n1,) = layout.members
+    listed = [
+        ListedMember(name, url, is_learner=False) for name, url in (("n1", n1.peer_url), ("x", "http://x:1"))
+    ]
+    assert recovery.for_stopped_member(Diagnosis(layout, listed), n1).startswith("start the cluster")
 
 
 def advice_with_logs(root, damaged=(), **terms):

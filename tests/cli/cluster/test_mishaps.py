@@ -269,13 +269,41 @@ def test_deleted_members_of_a_restored_cluster_do_not_found_an_empty_one(command
     assert not any(command.pids().values())
 
 
-def test_members_start_one_by_one_after_all_directories_were_deleted(command):
+def test_up_says_that_it_starts_empty_after_all_directories_were_deleted(command):
     start(command)
     must(command, "down")
     for name in ("n1", "n2", "n3"):
         shutil.rmtree(command.root / name)
-    assert "starts empty" in command("restart", "n1", "n2", "n3").stderr
+    assert "starts empty" in command("up").stderr
     assert_whole(command, 3, {})
+
+
+def test_a_start_with_flags_gives_the_members_own_reason_and_a_cure(command):
+    start(command)
+    must(command, "stop", "n3")
+    shutil.rmtree(command.root / "n3")
+    output = follow(command, command("restart", "n3", "--initial-cluster-state", "existing"))
+    assert "has been started before" in output
+    assert_whole(command, 3, {"colour": "red"})
+
+
+def test_advice_for_one_member_does_not_start_another_that_has_just_failed(command):
+    start(command)
+    must(command, "down")
+    shutil.rmtree(command.root / "n3")
+    (command.root / "n2/data/member/snap/db").write_bytes(b"")
+    (command.root / "n2/data/member/snap" / f"{1:016x}-{3:016x}.snap").write_bytes(etcdutl.SNAPSHOT)
+    for said in (command("up").stderr, command("doctor").stdout):
+        assert "n2 exited during startup" in said
+        assert not any("n2" in words for words in printed_commands(said))
+
+
+async def test_a_failed_restart_is_explained_inside_an_event_loop(command):
+    start(command, 1)
+    must(command, "down")
+    DAMAGE["truncated WAL"](command.root / "n1")
+    with pytest.raises(MemberDied, match="damaged at offset 100"):
+        LocalCluster.open(command.root).restart("n1")
 
 
 def test_a_member_that_was_added_and_has_never_started_joins(command):
