@@ -8,7 +8,7 @@ from raftkv.errors import NotCaughtUp, RequestTimedOut
 from raftkv.raft import ChangeKind
 from raftkv.schema.cluster import MemberListRequest
 from raftkv.schema.kv import PutRequest, RangeRequest, RequestOp, TxnRequest
-from raftkv.schema.lease import LeaseLeasesRequest
+from raftkv.schema.lease import LeaseKeepAliveRequest, LeaseLeasesRequest
 from raftkv.schema.maintenance import HashKVRequest, SnapshotRequest, StatusRequest
 from raftkv.schema.watch import WatchCreateRequest, WatchRequest
 from raftkv.server.api.call_options import options_of
@@ -61,6 +61,8 @@ async def test_reads_watches_and_backups_are_refused_also_after_a_restart(cluste
             await ask(node, STALE_READ)
         with pytest.raises(NotCaughtUp):
             await watch_revision(node)
+        with pytest.raises(NotCaughtUp):  # it could not check the caller's permission
+            await Routes(node, lambda: 0.0).services.lease.keep_alive_shared(LeaseKeepAliveRequest(1))
         for stream_request in (SnapshotRequest(), STALE_READ):
             with pytest.raises(NotCaughtUp):
                 Routes(node, lambda: 0.0).check(stream_request)
