@@ -89,6 +89,21 @@ def _terminal_width() -> int:
     return (columns or 80) - 2
 
 
+class _TurnOff(argparse.Action):
+    """The action of ``--SWITCH=false``. It leaves a mark, because it also overrides the switch's variable."""
+
+    def __call__(
+        self, parser: Any, namespace: argparse.Namespace, values: Any, option: str | None = None
+    ) -> None:
+        setattr(namespace, self.dest, False)
+        setattr(namespace, f"{self.dest}_was_turned_off", True)
+
+
+def is_turned_off(arguments: argparse.Namespace, dest: str) -> bool:
+    """Return whether a switch was given the value false, and not merely left out."""
+    return hasattr(arguments, f"{dest}_was_turned_off") and not getattr(arguments, dest)
+
+
 class Parser(argparse.ArgumentParser):
     """Argument parser that follows etcdctl's conventions and suggests corrections for mistyped words.
 
@@ -232,16 +247,14 @@ class Parser(argparse.ArgumentParser):
         for index, word in enumerate(own):
             flag, equals, text = word.partition("=")
             action = known.get(flag)
-            if not equals or action is None or action.nargs != 0 or not isinstance(action.const, bool):
+            if not equals or action is None or action.nargs != 0 or action.const not in (True, "true"):
                 continue
             if (is_on := parse_switch(text)) is None:
                 self.fail(f"{word}: write {flag}, {flag}=true or {flag}=false")
             own[index] = flag if is_on else f"{flag}=false"
             if own[index] not in known:
                 hidden: dict[str, Any] = {"default": argparse.SUPPRESS, "help": argparse.SUPPRESS}
-                self.add_argument(
-                    own[index], dest=action.dest, action="store_const", const=not action.const, **hidden
-                )
+                self.add_argument(own[index], dest=action.dest, action=_TurnOff, nargs=0, **hidden)
         return [*own, *words[len(own) :]]
 
     def _options_first(self, words: Iterable[str]) -> list[str]:
@@ -453,9 +466,6 @@ _CLIENT_OPTIONS: dict[str, dict[str, Any]] = {
     },
 }
 
-_SWITCHES_WITH_VARIABLES = ("--insecure-skip-tls-verify", "--hex", "--debug")
-"""Their value is None unless they are given, so that ``--hex=false`` can override ``RAFTKV_HEX``."""
-
 CLIENT_OPTIONS = frozenset(
     options.get("dest", names.split()[-1].removeprefix("--").replace("-", "_"))
     for names, options in _CLIENT_OPTIONS.items()
@@ -487,8 +497,7 @@ def add_client_options(parser: argparse.ArgumentParser, *, with_defaults: bool) 
     """
     group = parser.add_argument_group("client options", CLIENT_OPTIONS_NOTE)
     for names, options in _CLIENT_OPTIONS.items():
-        is_plain_switch = options.get("action") == "store_true" and names not in _SWITCHES_WITH_VARIABLES
-        default = False if is_plain_switch else None
+        default = False if options.get("action") == "store_true" else None
         group.add_argument(*names.split(), default=default if with_defaults else argparse.SUPPRESS, **options)
 
 
@@ -497,10 +506,11 @@ def client_option_words(arguments: argparse.Namespace) -> list[str]:
     words = []
     for names, options in _CLIENT_OPTIONS.items():
         name = names.split()[-1]
-        value = getattr(arguments, options.get("dest", name.removeprefix("--").replace("-", "_")))
+        dest = options.get("dest", name.removeprefix("--").replace("-", "_"))
+        value = getattr(arguments, dest)
         if value is True:
             words.append(name)
-        elif value is False and name in _SWITCHES_WITH_VARIABLES:
+        elif is_turned_off(arguments, dest):
             words.append(f"{name}=false")
         elif value:
             words += [f"{name}={one}" for one in (value if isinstance(value, list) else [value])]

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from raftkv.cli.args import LEADER, OUTPUT_FORMATS, parse_seconds
+from raftkv.cli.args import LEADER, OUTPUT_FORMATS, is_turned_off, parse_seconds
 from raftkv.errors import ConfigError
 from raftkv.text.switches import parse_switch
 from raftkv.tls.trust import Tls
@@ -39,7 +39,7 @@ def resolve_output_options(arguments: argparse.Namespace) -> None:
         raise ConfigError(f"RAFTKV_WRITE_OUT={form}: use {', '.join(OUTPUT_FORMATS)}")
     arguments.json = arguments.json or form == "json"
     arguments.write_out = "json" if arguments.json else form or "simple"
-    arguments.hex = _is_on("RAFTKV_HEX", flag=arguments.hex)
+    arguments.hex = _is_on(arguments, "hex")
 
 
 def connect(
@@ -116,7 +116,7 @@ def _client(
             _timeout_seconds(arguments, "dial_timeout") or DIAL_TIMEOUT_SECONDS,
             wanted,
             clock=time.monotonic,
-            watcher=_print_request if _is_on("RAFTKV_DEBUG", flag=arguments.debug) else None,
+            watcher=_print_request if _is_on(arguments, "debug") else None,
             login=login,
             tls=tls,
         )
@@ -186,7 +186,7 @@ def _given_tls(arguments: argparse.Namespace) -> Tls | None:
         arguments.cacert or os.environ.get("RAFTKV_CACERT", ""),
         arguments.cert or os.environ.get("RAFTKV_CERT", ""),
         arguments.cert_key or os.environ.get("RAFTKV_KEY", ""),
-        trusts_all=_is_on("RAFTKV_INSECURE_SKIP_TLS_VERIFY", flag=arguments.insecure_skip_tls_verify),
+        trusts_all=_is_on(arguments, "insecure_skip_tls_verify"),
     )
     variable = parse_switch(os.environ.get("RAFTKV_INSECURE_TRANSPORT", ""))
     is_secure = arguments.secure_transport or (variable is False and not arguments.insecure_transport)
@@ -396,9 +396,10 @@ def parse_timeout(text: str, name: str, *, allow_zero: bool = False) -> float:
     return parse_seconds(text, name, allow_zero=allow_zero, example="5s")
 
 
-def _is_on(variable: str, *, flag: bool | None) -> bool:
+def _is_on(arguments: argparse.Namespace, switch: str) -> bool:
     """Return the value of a switch, or that of its variable if it is not given."""
-    return os.environ.get(variable, "").lower() in ("1", "t", "true") if flag is None else flag
+    variable = os.environ.get(f"RAFTKV_{switch.upper()}", "").lower() in ("1", "t", "true")
+    return getattr(arguments, switch) or (variable and not is_turned_off(arguments, switch))
 
 
 def _print_request(url: str, body: bytes) -> None:

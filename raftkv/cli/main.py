@@ -35,7 +35,7 @@ def _requests_json(words: Sequence[str]) -> bool:
         words = words[: words.index("--")]
     pairs = pairwise(words)
     written = any(name in ("-w", "--write-out") and value == "json" for name, value in pairs)
-    alone = {"--json", "-w=json", "-wjson", "--write-out=json"} & {*words}
+    alone = {"--json", "--json=true", "-w=json", "-wjson", "--write-out=json"} & {*words}
     return written or bool(alone) or os.environ.get("RAFTKV_WRITE_OUT") == "json"
 
 
