@@ -208,6 +208,9 @@ def test_watch_prints_events_and_runs_a_command_for_each(single: Command, name: 
     script = 'echo "$ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_KEY $ETCD_WATCH_VALUE"'
     done = single("watch", f"{name}a", "--rev", start, "--limit", "1", "--", "sh", "-c", script)
     assert (done.returncode, done.stdout) == (0, f'PUT\n{name}a\n1\n"PUT" "{name}a" "1"\n')
+    script = "echo $ETCD_WATCH_REVISION"
+    done = single("watch", f"{name}a", "--rev", start, "--limit", "2", "--", "sh", "-c", script)
+    assert done.stdout.split()[-2:] == [start, str(int(start) + 1)], "both events are in one response"
     failing = single("watch", f"{name}a", "--rev", start, "--", "false")
     assert (failing.returncode, failing.stderr) == (1, "raftkv: false exited with code 1\n")
 

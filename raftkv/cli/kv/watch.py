@@ -18,7 +18,6 @@ from raftkv.cli.encoding import (
     header_fields,
     header_json,
     quote,
-    revision_of,
     split_words,
     to_base64,
 )
@@ -53,7 +52,6 @@ class WatchPrinter:
 
     def __init__(self, reply: dict[str, Any], arguments: argparse.Namespace) -> None:
         self.changes = [Event(raw) for raw in reply.get("events", [])]
-        self.revision = revision_of(reply)
         self._reply = reply
         self._hex = arguments.hex
 
@@ -112,7 +110,7 @@ def _follow(arguments: argparse.Namespace, options: argparse.Namespace, printing
             print_streamed(reply, options)
             if arguments.program:
                 for change in reply.changes:
-                    _run_program(arguments.program, change, reply.revision)
+                    _run_program(arguments.program, change)
         if remaining == 0:
             return
 
@@ -132,10 +130,13 @@ def _request(arguments: argparse.Namespace) -> dict[str, Any]:
     }
 
 
-def _run_program(program: Sequence[str], change: Event, revision: int) -> None:
-    """Run a command for an event, which is passed in the same variables as etcdctl's, including quotes."""
+def _run_program(program: Sequence[str], change: Event) -> None:
+    """Run a command for an event, which is passed in the same variables as etcdctl's, including quotes.
+
+    The revision is the event's own. etcdctl passes that of the response, which may hold many revisions.
+    """
     variables = {
-        "ETCD_WATCH_REVISION": str(revision),
+        "ETCD_WATCH_REVISION": str(change.pair.mod_revision),
         "ETCD_WATCH_EVENT_TYPE": f'"{change.type}"',
         "ETCD_WATCH_KEY": quote(change.pair.key),
         "ETCD_WATCH_VALUE": quote(change.pair.value),
