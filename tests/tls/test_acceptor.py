@@ -1,14 +1,17 @@
-"""Closing a server without leaking connections. Each listener's own tests cover TLS."""
+"""Pacing handshakes, and closing a server without leaks. Each listener's own tests cover the rest of TLS."""
 
 import asyncio
 import gc
 import socket
-from contextlib import suppress
+import ssl
+from collections import Counter
+from contextlib import ExitStack, asynccontextmanager, suppress
 
 import pytest
 
 from raftkv.platform.network import loop_factory
-from raftkv.tls.acceptor import stop_accepting
+from raftkv.tls.acceptor import HANDSHAKES_PER_TURN, TlsAcceptor, stop_accepting
+from tests.waiting import until
 
 
 class Recorder(asyncio.Protocol):
@@ -62,3 +65,60 @@ def test_connection_during_close_is_delivered_or_refused(turns: int, factory: ob
     with asyncio.Runner(loop_factory=factory) as runner:  # type: ignore[arg-type]
         runner.run(run())
     gc.collect()
+
+
+CROWD = 5 * HANDSHAKES_PER_TURN
+
+
+@asynccontextmanager
+async def crowd(on_handshake):
+    """Yield accepted clients that have sent nothing. ``on_handshake`` is called when a handshake begins."""
+    accepted, context = [], ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+
+    def begin():
+        accepted.append(asyncio.Protocol())
+        return accepted[-1]
+
+    def context_for_handshake():
+        on_handshake()
+        return context
+
+    acceptor = TlsAcceptor(context_for_handshake, begin, lambda _: None, seconds=3600)
+    server = await asyncio.get_running_loop().create_server(acceptor, "127.0.0.1", 0)
+    with ExitStack() as stack:
+        address = server.sockets[0].getsockname()
+        clients = [stack.enter_context(socket.create_connection(address)) for _ in range(CROWD)]
+        try:
+            await until(lambda: len(accepted) == CROWD)
+            yield clients
+        finally:
+            await stop_accepting([server])
+            await acceptor.end()
+
+
+@pytest.mark.parametrize("factory", [asyncio.new_event_loop, loop_factory()])
+def test_handshakes_that_are_ready_together_take_turns_and_stuck_ones_block_none(factory):
+    async def run():
+        by_iteration, iteration = Counter(), 0
+        async with crowd(lambda: by_iteration.update([iteration])) as clients, asyncio.timeout(60):
+            for client in clients:
+                client.sendall(b"\x16")  # the first byte of a hello whose rest never comes
+            while by_iteration.total() < CROWD:
+                iteration += 1
+                await asyncio.sleep(0)
+        assert max(by_iteration.values()) <= HANDSHAKES_PER_TURN
+
+    with asyncio.Runner(loop_factory=factory) as runner:
+        runner.run(run())
+
+
+async def test_silent_clients_take_no_turn_and_are_closed_at_the_end():
+    begun = []
+    async with crowd(lambda: begun.append(None)) as clients:
+        clients[-1].sendall(b"\x16")
+        await until(lambda: begun)
+        assert len(begun) == 1
+        silent = clients[0].dup()
+    with silent:
+        silent.settimeout(60)
+        assert silent.recv(1) == b""
