@@ -8,6 +8,8 @@ any, it makes expensive work back off:
   Yielding to the loop is not enough, because each iteration would then run a slice of *every* long job. So
   one slice runs at a time, and after a slice that took t the next one waits 3t. A slice lasts until its task
   next suspends. uvloop's clock has only millisecond resolution, but the errors average out.
+  Slices wait in one of three *lanes*, so that a lock's waiter does not wait for a slice of every long job.
+  The lanes that have work share the time equally.
 - *Large txns* cannot be paced once they are in the log: every member is busy applying them, and all later
   entries wait. So they pass ``admit`` with their cost first. Few are in flight at a time, and after one that
   took t the next one waits t.
@@ -17,7 +19,9 @@ import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from enum import Enum, auto
 from math import inf
+from operator import attrgetter
 from typing import Final, TypeVar
 
 from raftkv.errors import TooManyWrites
@@ -55,6 +59,14 @@ SECONDS_PER_OPERATION: Final = 50e-6
 _NO_WAIT: Final = nullcontext()
 
 
+class Lane(Enum):
+    """The kinds of sliced work. Each has its own queue."""
+
+    KEY = auto()  # a read of one or a few keys, or the first slice of a key's watch: all that a lock needs
+    NEW_WATCH = auto()  # the first slice of a range's watch, which is often its only one
+    LONG = auto()
+
+
 async def give_way() -> None:
     """Yield to the event loop once."""
     await asyncio.sleep(0)
@@ -67,9 +79,9 @@ class Scheduler:
         self._loop = loop
         self._slices_yield_until = self._txns_yield_until = 0.0
 
-        self._waiting: deque[asyncio.Future[None]] = deque()
+        self._lanes = {lane: _SliceQueue() for lane in Lane}
+        self._current = self._lanes[Lane.LONG]  # the queue of the latest batch
         self._is_running = False
-        self._batch_size = 1
         self._batch_start = self._batch_end = 0.0
         self._charged_seconds = 0.0
         self._backoff_seconds = 0.0
@@ -115,9 +127,9 @@ class Scheduler:
 
     # ---------------------------------------------------------------- sliced work
 
-    async def next(self) -> None:
+    async def next(self, lane: Lane = Lane.LONG) -> None:
         """Wait until the caller may run its next slice. Always yields to the event loop."""
-        await self.turn()
+        await self.turn(lane)
 
     async def run(self, work: Sliced[T]) -> T:
         """Run sliced work and return its result: the first slice immediately, each later one in its turn."""
@@ -126,10 +138,10 @@ class Scheduler:
             await self.next()
         return pauses.result
 
-    def turn(self) -> asyncio.Future[None]:
+    def turn(self, lane: Lane = Lane.LONG) -> asyncio.Future[None]:
         """Return a future that completes when the next slice may run. The slice is its first callback."""
         turn = self._loop.create_future()
-        self._waiting.append(turn)
+        self._lanes[lane].waiting.append(turn)
         if not self._is_running:
             self._is_running = True
             self._loop.call_soon(self._start_batch)
@@ -141,13 +153,15 @@ class Scheduler:
 
     def _start_batch(self) -> None:
         turns: list[asyncio.Future[None]] = []
-        while self._waiting and len(turns) < self._batch_size:
-            turn = self._waiting.popleft()
-            if not turn.cancelled():
-                turns.append(turn)
-        if not turns:
-            self._is_running = False
-            return
+        while not turns:
+            busy = [queue for queue in self._lanes.values() if queue.waiting]
+            if not busy:
+                self._is_running = False
+                return
+            self._current = min(busy, key=attrgetter("used_seconds"))
+            for queue in self._lanes.values():  # an idle lane saves up no time
+                queue.used_seconds = max(queue.used_seconds, self._current.used_seconds)
+            turns = self._current.take_batch()
         # Callbacks run in order, so these two bracket the slices that the futures wake.
         self._loop.call_soon(self._on_batch_start)
         for turn in turns:
@@ -167,8 +181,7 @@ class Scheduler:
         waited, took = now - self._batch_end, self._batch_end - self._batch_start + self._charged_seconds
         self._charged_seconds = 0.0
         is_idle = now >= self._slices_yield_until
-        is_short = took < (IDLE_BATCH_SECONDS if is_idle else BATCH_SECONDS)
-        self._batch_size = min(2 * self._batch_size, MAX_BATCH_SLICES) if is_short else 1
+        self._current.record_batch(took, IDLE_BATCH_SECONDS if is_idle else BATCH_SECONDS)
         backoff = 0.0 if is_idle else max(0.0, self._backoff_seconds + BACKOFF_FACTOR * took - waited)
         if backoff > MIN_BACKOFF_SECONDS:
             self._backoff_seconds = 0.0
@@ -176,6 +189,29 @@ class Scheduler:
         else:
             self._backoff_seconds = backoff
             self._start_batch()
+
+
+class _SliceQueue:
+    """A first-in, first-out queue of turns, and the time that its slices have taken."""
+
+    def __init__(self) -> None:
+        self.waiting: deque[asyncio.Future[None]] = deque()
+        self.used_seconds = 0.0
+        self._batch_size = 1
+
+    def take_batch(self) -> list[asyncio.Future[None]]:
+        """Remove and return the next turns. There are none if all were cancelled."""
+        turns: list[asyncio.Future[None]] = []
+        while self.waiting and len(turns) < self._batch_size:
+            turn = self.waiting.popleft()
+            if not turn.cancelled():
+                turns.append(turn)
+        return turns
+
+    def record_batch(self, seconds: float, allowed_seconds: float) -> None:
+        """Record how long a batch took, and choose the size of the next."""
+        self.used_seconds += seconds
+        self._batch_size = min(2 * self._batch_size, MAX_BATCH_SLICES) if seconds < allowed_seconds else 1
 
 
 def _give_up(turn: asyncio.Future[None]) -> None:

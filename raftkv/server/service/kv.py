@@ -35,6 +35,7 @@ from raftkv.schema.kv import (
 )
 from raftkv.server.auth.principal import current_principal
 from raftkv.server.node.node import Node
+from raftkv.server.runtime.scheduler import Lane
 from raftkv.server.service.checks import MESSAGE_OVERHEAD_BYTES, check_message, check_proposal
 from raftkv.server.service.header import fill_header, new_header
 from raftkv.server.service.txn_cost import Cost, check_keys, estimate_cost
@@ -206,7 +207,7 @@ class KvService:
             return result
         with result as txn:
             while not txn.step(RANGE_SLICE_KEYS):
-                await self._node.scheduler.next()
+                await self._node.scheduler.next(Lane.KEY if txn.is_short else Lane.LONG)
             return txn.response
 
     async def _read_txn(self, request: TxnRequest) -> TxnResponse:
@@ -232,7 +233,7 @@ class KvService:
     async def _read_in_slices(self, scan: RangeScan) -> RangeResponse:
         """Run a scan to its end, letting other requests run between its slices."""
         while not scan.step(RANGE_SLICE_KEYS):
-            await self._node.scheduler.next()
+            await self._node.scheduler.next(Lane.KEY if scan.is_short else Lane.LONG)
         return scan.response()
 
     def _authorize_read(self, request: RangeRequest | TxnRequest) -> None:

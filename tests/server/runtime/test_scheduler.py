@@ -18,6 +18,7 @@ from raftkv.server.runtime.scheduler import (
     SECONDS_PER_OPERATION,
     SMALL_COST,
     SMALL_REQUEST_SECONDS,
+    Lane,
     Scheduler,
 )
 from tests.virtual_time import Clock
@@ -41,9 +42,9 @@ def run(main: Callable[[Clock], Coroutine[Any, Any, None]]) -> None:
         loop.close()
 
 
-async def work(loop: Clock, scheduler: Scheduler, done: list[int], number: int) -> None:
+async def work(loop: Clock, scheduler: Scheduler, done: list[int], number: int, lane=Lane.LONG) -> None:
     while True:
-        await scheduler.next()
+        await scheduler.next(lane)
         loop.now += SLICE
         done.append(number)
 
@@ -103,6 +104,50 @@ def test_a_cancelled_turn_goes_to_the_next_waiter() -> None:
         first.cancel()
         await second
         await scheduler.next()
+
+    run(main)
+
+
+def test_a_lane_of_cancelled_turns_does_not_stop_the_others() -> None:
+    async def main(loop: Clock) -> None:
+        scheduler = scheduler_on(loop)
+        scheduler.turn(Lane.KEY).cancel()
+        turn = scheduler.turn()
+        for _ in range(5):
+            await asyncio.sleep(0)
+        assert turn.done()
+
+    run(main)
+
+
+@pytest.mark.parametrize("first", Lane)
+def test_lanes_share_the_time_equally_however_many_wait_and_whichever_began(first: Lane) -> None:
+    async def main(loop: Clock) -> None:
+        scheduler, done = scheduler_on(loop), list[Any]()
+
+        async def run_slices(count: int) -> None:
+            done.clear()
+            while len(done) < count:
+                scheduler.record_small_request()
+                loop.now += SMALL
+                await asyncio.sleep(0)
+
+        tasks = [loop.create_task(work(loop, scheduler, done, first, first)) for _ in range(50)]
+        await run_slices(100)
+        tasks += [loop.create_task(work(loop, scheduler, done, lane, lane)) for lane in Lane]
+        await run_slices(30)
+        assert all(9 <= done.count(lane) <= 11 for lane in Lane)
+        for task in tasks:
+            task.cancel()
+
+    run(main)
+
+
+def test_quick_slices_of_one_lane_do_not_enlarge_the_batches_of_another() -> None:
+    async def main(loop: Clock) -> None:
+        scheduler = scheduler_on(loop)
+        await asyncio.gather(*(scheduler.turn(Lane.KEY) for _ in range(100)))
+        assert await given(loop, [scheduler.turn() for _ in range(3)]) == [1, 3]
 
     run(main)
 

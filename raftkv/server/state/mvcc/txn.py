@@ -218,6 +218,11 @@ class OpenTxn:
             budget_keys -= READ_OVERHEAD_KEYS + scan.keys_scanned - before
         return not self._reads
 
+    @property
+    def is_short(self) -> bool:
+        """Whether all ranges that are left are short; see ``RangeScan.is_short``."""
+        return all(scan.is_short for _, scan in self._reads)
+
     def close(self) -> None:
         """Release the pinned versions. May be called more than once."""
         unpin, self._unpin = self._unpin, None

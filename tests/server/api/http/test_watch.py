@@ -15,7 +15,8 @@ from raftkv.raft import NO_NODE
 from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, TxnRequest
 from raftkv.schema.watch import WatchCreateRequest, WatchRequest
 from raftkv.server import api
-from raftkv.server.api.http.watch_json import PIECE_BYTES, PIECE_EVENTS, WatchJson
+from raftkv.server.api.http.watch_json import WatchJson
+from raftkv.server.api.watch_encoding import PIECE_BYTES, PIECE_EVENTS
 from raftkv.server.config import Config
 from raftkv.server.service import WatchService
 from tests.server.api.http.client import CORS, call, encode

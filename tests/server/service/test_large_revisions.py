@@ -1,0 +1,213 @@
+"""A large revision under many watchers: measured once, encoded once, and charged to steps and queues."""
+
+import asyncio
+import gc
+import weakref
+from itertools import pairwise, zip_longest
+from types import SimpleNamespace
+
+import pytest
+
+from raftkv.schema.kv import DeleteRangeRequest, PutRequest, TxnRequest
+from raftkv.server.api.grpc.watch_messages import WatchMessages
+from raftkv.server.api.http.watch_json import WatchJson
+from raftkv.server.api.watch_encoding import PIECE_EVENTS
+from raftkv.server.config import Config
+from raftkv.server.node.background import _notify_watchers
+from raftkv.server.service import WatchService, watch_replies
+from raftkv.server.state.mvcc.bounds import bounds
+from raftkv.server.state.watch.watchers import EVENT_OVERHEAD_BYTES, WATCH_STEP_SIZE
+from tests.server.service.fake_node import FakeNode
+from tests.server.service.fleet import add_fleet, deliver, load
+from tests.server.service.test_late_watches import over_grpc, over_json
+from tests.server.service.watch_client import Client, create
+from tests.server.state.requests import put
+from tests.server.state.watchers import Recorder
+
+pytestmark = pytest.mark.quick
+
+KEYS = 2 * PIECE_EVENTS + 50
+LIMIT = 5000
+DELETE = DeleteRangeRequest(b"p/", b"p0")
+
+
+@pytest.fixture
+async def client(node):
+    client = Client(node)
+    yield client
+    await client.close()
+
+
+@pytest.fixture
+def built(monkeypatch):
+    """The versions from which events have been built."""
+    versions, to_event = [], watch_replies.to_event
+
+    def counted(version, previous):
+        versions.append(version)
+        return to_event(version, previous)
+
+    monkeypatch.setattr(watch_replies, "to_event", counted)
+    return versions
+
+
+async def deletion_for(client, node, *options):
+    """Create a watch with each of the ``options``, delete many keys, and return the watches' replies."""
+    load(node, KEYS)
+    client.send(*(create(b"p/", b"p0", **one) for one in options))
+    await client.replies(len(options))
+    await node.propose(DELETE)
+    return [await client.take() for _ in options]
+
+
+def grpc_pieces(node, reply):
+    return WatchMessages(lambda: node.machine.store, LIMIT).messages([reply])
+
+
+def json_pieces(node, reply):
+    return WatchJson(lambda: node.machine.store, LIMIT).lines([reply])
+
+
+# ---------------------------------------------------------------- encoding
+
+
+async def test_each_form_of_a_large_revision_is_encoded_once_and_arrives_whole(client, node, built):
+    forms = [{"prev_kv": one, "fragment": other} for one in (False, True) for other in (False, True)]
+    replies = await deletion_for(client, node, *forms * 2)
+    expected = [list(reply.events(lambda: node.machine.store)) for reply in replies]
+    built.clear()
+    for send in (over_grpc, over_json):
+        for watch_id, reply in enumerate(replies):
+            *fragments, last = responses = send(lambda: node.machine.store, LIMIT, reply)
+            assert [event for one in responses for event in one.events] == expected[watch_id]
+            assert {one.watch_id for one in responses} == {watch_id}
+            assert bool(fragments) == reply.fragment
+            assert all(one.fragment for one in fragments) and not last.fragment
+    assert len(built) == 2 * len(forms) * KEYS
+
+
+@pytest.mark.parametrize("pieces", [grpc_pieces, json_pieces])
+@pytest.mark.parametrize("fragment", [False, True])
+async def test_all_watchers_together_encode_one_piece_between_pauses(client, node, built, pieces, fragment):
+    def until_each_pause(reply):
+        yield from (None for piece in pieces(node, reply) if not piece)
+
+    replies = await deletion_for(client, node, *[{"fragment": fragment}] * 5)
+    counts = [0, *(len(built) for _ in zip_longest(*map(until_each_pause, replies))), len(built)]
+    assert counts[-1] == KEYS
+    assert max(later - earlier for earlier, later in pairwise(counts)) <= PIECE_EVENTS + 1
+
+
+@pytest.mark.parametrize(("pieces", "send"), [(grpc_pieces, over_grpc), (json_pieces, over_json)])
+async def test_a_watcher_that_leaves_halfway_takes_nothing_from_the_others(client, node, pieces, send):
+    first, second = await deletion_for(client, node, {}, {})
+    leaving = pieces(node, first)
+    next(leaving)
+    leaving.close()
+    (response,) = send(lambda: node.machine.store, LIMIT, second)
+    assert len(response.events) == KEYS
+
+
+@pytest.mark.parametrize("send", [over_grpc, over_json])
+@pytest.mark.parametrize("fragment", [False, True])
+async def test_a_failed_encoding_fails_for_every_watcher(client, node, built, send, fragment):
+    def store():
+        if len(built) > PIECE_EVENTS:
+            raise MemoryError
+        return node.machine.store
+
+    first, second = await deletion_for(client, node, *[{"prev_kv": True, "fragment": fragment}] * 2)
+    with pytest.raises(MemoryError):
+        send(store, LIMIT, first)
+    with pytest.raises(RuntimeError, match="failed for another watcher"):
+        send(store, LIMIT, second)
+
+
+# ---------------------------------------------------------------- memory
+
+
+async def test_an_abandoned_encoding_is_freed_without_the_garbage_collector(client, node):
+    replies = await deletion_for(client, node, {}, {})
+    next(grpc_pieces(node, replies[0]))
+    (encoding,) = replies[0].changes.encodings.values()
+    unfinished = weakref.ref(encoding._source)
+    gc.disable()
+    try:
+        del encoding, replies
+        assert unfinished() is None
+    finally:
+        gc.enable()
+
+
+async def test_the_sender_of_an_idle_stream_keeps_no_reply(node):
+    async def requests():
+        yield create()
+
+    stream = WatchService(node).watch(requests())
+    sent = await anext(stream)
+    assert sent
+    idle = asyncio.ensure_future(anext(stream))
+    await asyncio.sleep(0)
+    assert not sent
+    idle.cancel()
+    await asyncio.wait([idle])
+
+
+async def test_every_value_counts_against_a_queue_also_in_a_large_revision(node):
+    load(node, 2 * WATCH_STEP_SIZE, b"")
+    node.machine.store.put(PutRequest(b"p/1", bytes(1_000_000)))
+    (watcher,) = add_fleet(node, 1, prev_kv=True)
+    node.machine.store.delete_range(DELETE)
+    deliver(node)
+    (changes,) = watcher.waiting
+    keys = sum(len(b"p/%d" % number) for number in range(2 * WATCH_STEP_SIZE))
+    assert changes.size == 2 * WATCH_STEP_SIZE * EVENT_OVERHEAD_BYTES + 2 * keys + 1_000_000
+
+
+async def test_a_batch_counts_once_against_the_queue_of_a_stream_with_many_watches():
+    node = FakeNode(Config(max_watch_queue_bytes=25_000))
+    client = Client(node)
+    client.send(*(create() for _ in range(10)))
+    await client.replies(10)
+    (stream,) = node.metrics.watch_streams
+    states = []
+    for _ in range(3):
+        await node.propose(PutRequest(b"k", bytes(10_000)))
+        states.append((stream.queued, stream.behind))
+    assert states == [(10, 0), (20, 0), (20, 10)]
+    await client.close()
+
+
+# ---------------------------------------------------------------- steps
+
+
+async def test_a_step_gives_a_large_revision_to_few_watchers_that_each_encode_it(node):
+    load(node, 2000)
+    start = node.machine.store.revision + 1
+    watchers = [Recorder(bounds(b"p/", b"q%d" % number), start) for number in range(20)]
+    for watcher in watchers:
+        node.watches.add(watcher)
+    node.machine.store.delete_range(DELETE)
+    while not watchers[0].waiting:
+        node.watches.step()
+    assert sum(len(watcher.waiting) for watcher in watchers) <= 4
+
+
+async def test_a_bulk_txn_under_hundreds_of_watchers_takes_one_step(node):
+    add_fleet(node, 500)
+    for _ in range(10):
+        node.machine.store.txn(TxnRequest(success=[put(b"p/%d" % n, bytes(100)) for n in range(128)]))
+    assert deliver(node) <= 10 + 1
+
+
+async def test_delivery_to_thousands_of_watchers_does_not_wait_for_the_scheduler(node):
+    *_, last = add_fleet(node, 3 * WATCH_STEP_SIZE)
+    load(node, 1)
+    node.scheduler = SimpleNamespace(next=asyncio.Event().wait)
+    node.watchers_behind = asyncio.Event()
+    node.watchers_behind.set()
+    task = asyncio.create_task(_notify_watchers(node))
+    for _ in range(5):
+        await asyncio.sleep(0)
+    task.cancel()
+    assert last.waiting
