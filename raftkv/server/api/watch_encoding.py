@@ -1,8 +1,8 @@
 """Encoding of a watch reply's events, for any protocol: in pieces, and once for all watchers of a batch."""
 
 from collections.abc import Callable, Iterable, Iterator
-from enum import Enum, auto
-from itertools import chain, count
+from itertools import chain
+from typing import Final, Literal
 
 from raftkv.schema.size import encoded_size
 from raftkv.schema.watch import Event, WatchResponse
@@ -18,16 +18,13 @@ PIECE_EVENTS = 200
 PIECE_BYTES = 256 * 1024
 """A piece also ends at this many bytes of keys and values, including previous values."""
 
+PAUSE: Final = "pause"
+FRAGMENT_END: Final = "fragment end"
+REPLY_END: Final = "reply end"
 
-class Mark(Enum):
-    """What follows a piece of encoded events."""
+Piece = bytes | Literal["pause", "fragment end", "reply end"]
+"""Some encoded events, or a mark. At a pause, the sender yields to the event loop."""
 
-    PAUSE = auto()  # the sender yields to the event loop
-    FRAGMENT_END = auto()  # the reply continues in another response
-    REPLY_END = auto()
-
-
-Piece = bytes | Mark
 EncodeEvents = Callable[[list[Event]], bytes]
 
 
@@ -40,7 +37,8 @@ def pieces_of(
     if not changes.is_shared:
         sizes = FragmentSizes(encoded_size(reply.response), limit) if reply.fragment else None
         pieces = _encode_in_pieces(reply.events(store), encode, sizes)
-        return chain([Mark.PAUSE], pieces) if reply.fragment else pieces  # measuring events is slow
+        # Measuring the events for fragments is slow, so a queue of such replies must not run in one go.
+        return chain([PAUSE], pieces) if reply.fragment else pieces
     form = encode, reply.prev_kv, reply.fragment
     if (shared := changes.encodings.get(form)) is None:
         sizes = FragmentSizes(MAX_HEAD_BYTES, limit) if reply.fragment else None
@@ -54,10 +52,10 @@ def by_response(response: WatchResponse, pieces: Iterable[Piece]) -> Iterator[li
     for piece in pieces:
         if isinstance(piece, bytes):
             events.append(piece)
-        elif piece is Mark.PAUSE:
+        elif piece is PAUSE:
             yield None
         else:
-            response.fragment = piece is Mark.FRAGMENT_END
+            response.fragment = piece is FRAGMENT_END
             yield events
             events = []
 
@@ -72,13 +70,13 @@ def _encode_in_pieces(
         if ends_fragment or len(part) == PIECE_EVENTS or size >= PIECE_BYTES:
             yield encode(part)
             if ends_fragment:
-                yield Mark.FRAGMENT_END
-            yield Mark.PAUSE
+                yield FRAGMENT_END
+            yield PAUSE
             part, size = [], 0
         part.append(event)
         size += sum(len(pair.key) + len(pair.value) for pair in (event.kv, event.prev_kv) if pair is not None)
     yield encode(part)
-    yield Mark.REPLY_END
+    yield REPLY_END
 
 
 class _Shared:
@@ -88,23 +86,19 @@ class _Shared:
     piece in an iteration of the event loop.
     """
 
-    __slots__ = ("_pieces", "_source")
-
     def __init__(self, source: Iterator[Piece]) -> None:
         self._source = source
         self._pieces: list[Piece] = []
 
     def __iter__(self) -> Iterator[Piece]:
-        is_complete = self._pieces and self._pieces[-1] is Mark.REPLY_END
-        return iter(self._pieces) if is_complete else self._read_and_encode()
+        return iter(self._pieces) if self._pieces and self._pieces[-1] is REPLY_END else self._share()
 
-    def _read_and_encode(self) -> Iterator[Piece]:
-        for position in count():
+    def _share(self) -> Iterator[Piece]:
+        position, piece = 0, None
+        while piece is not REPLY_END:
             if position == len(self._pieces):
-                if (piece := next(self._source, None)) is None:
-                    # Ending quietly would pass off part of a revision as the whole.
-                    raise RuntimeError("the encoding of these events has failed for another watcher")
-                self._pieces.append(piece)
-            yield self._pieces[position]
-            if self._pieces[position] is Mark.REPLY_END:
-                return
+                # If the source has failed for another watcher, this raises RuntimeError. Ending quietly
+                # would pass off part of a revision as the whole.
+                self._pieces.append(next(self._source))
+            yield (piece := self._pieces[position])
+            position += 1

@@ -8,7 +8,7 @@ any, it makes expensive work back off:
   Yielding to the loop is not enough, because each iteration would then run a slice of *every* long job. So
   one slice runs at a time, and after a slice that took t the next one waits 3t. A slice lasts until its task
   next suspends. uvloop's clock has only millisecond resolution, but the errors average out.
-  Slices wait in one of three *lanes*, so that a lock's waiter does not wait for a slice of every long job.
+  Slices wait in separate *lanes*, so that a lock's waiter does not wait for a slice of every long job.
   The lanes that have work share the time equally.
 - *Large txns* cannot be paced once they are in the log: every member is busy applying them, and all later
   entries wait. So they pass ``admit`` with their cost first. Few are in flight at a time, and after one that
@@ -62,6 +62,7 @@ _NO_WAIT: Final = nullcontext()
 class Lane(Enum):
     """The kinds of sliced work. Each has its own queue."""
 
+    DELIVERY = auto()  # a step of the delivery to synced watchers
     KEY = auto()  # a read of one or a few keys, or the first slice of a key's watch: all that a lock needs
     NEW_WATCH = auto()  # the first slice of a range's watch, which is often its only one
     LONG = auto()

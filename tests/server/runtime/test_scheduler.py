@@ -135,7 +135,7 @@ def test_lanes_share_the_time_equally_however_many_wait_and_whichever_began(firs
         tasks = [loop.create_task(work(loop, scheduler, done, first, first)) for _ in range(50)]
         await run_slices(100)
         tasks += [loop.create_task(work(loop, scheduler, done, lane, lane)) for lane in Lane]
-        await run_slices(30)
+        await run_slices(10 * len(Lane))
         assert all(9 <= done.count(lane) <= 11 for lane in Lane)
         for task in tasks:
             task.cancel()

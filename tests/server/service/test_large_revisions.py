@@ -4,7 +4,7 @@ import asyncio
 import gc
 import weakref
 from itertools import pairwise, zip_longest
-from types import SimpleNamespace
+from unittest.mock import Mock, call
 
 import pytest
 
@@ -14,6 +14,7 @@ from raftkv.server.api.http.watch_json import WatchJson
 from raftkv.server.api.watch_encoding import PIECE_EVENTS
 from raftkv.server.config import Config
 from raftkv.server.node.background import _notify_watchers
+from raftkv.server.runtime.scheduler import Lane
 from raftkv.server.service import WatchService, watch_replies
 from raftkv.server.state.mvcc.bounds import bounds
 from raftkv.server.state.watch.watchers import EVENT_OVERHEAD_BYTES, WATCH_STEP_SIZE
@@ -23,6 +24,7 @@ from tests.server.service.test_late_watches import over_grpc, over_json
 from tests.server.service.watch_client import Client, create
 from tests.server.state.requests import put
 from tests.server.state.watchers import Recorder
+from tests.waiting import until
 
 pytestmark = pytest.mark.quick
 
@@ -119,7 +121,7 @@ async def test_a_failed_encoding_fails_for_every_watcher(client, node, built, se
     first, second = await deletion_for(client, node, *[{"prev_kv": True, "fragment": fragment}] * 2)
     with pytest.raises(MemoryError):
         send(store, LIMIT, first)
-    with pytest.raises(RuntimeError, match="failed for another watcher"):
+    with pytest.raises(RuntimeError):
         send(store, LIMIT, second)
 
 
@@ -200,14 +202,14 @@ async def test_a_bulk_txn_under_hundreds_of_watchers_takes_one_step(node):
     assert deliver(node) <= 10 + 1
 
 
-async def test_delivery_to_thousands_of_watchers_does_not_wait_for_the_scheduler(node):
-    *_, last = add_fleet(node, 3 * WATCH_STEP_SIZE)
-    load(node, 1)
-    node.scheduler = SimpleNamespace(next=asyncio.Event().wait)
+@pytest.mark.parametrize(("puts", "turns"), [(1, [call(Lane.DELIVERY)] * 2), (2, [])], ids=["prompt", "late"])
+async def test_delivery_to_thousands_of_watchers_backs_off_only_while_it_keeps_up(node, puts, turns):
+    *_, last = add_fleet(node, 5 * WATCH_STEP_SIZE // 2)
+    load(node, puts)
+    node.scheduler.turn = Mock(wraps=node.scheduler.turn)
     node.watchers_behind = asyncio.Event()
     node.watchers_behind.set()
     task = asyncio.create_task(_notify_watchers(node))
-    for _ in range(5):
-        await asyncio.sleep(0)
+    await until(lambda: last.waiting)
     task.cancel()
-    assert last.waiting
+    assert node.scheduler.turn.call_args_list == turns
