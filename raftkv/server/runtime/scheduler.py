@@ -9,7 +9,7 @@ any, it makes expensive work back off:
   one slice runs at a time, and after a slice that took t the next one waits 3t. A slice lasts until its task
   next suspends. uvloop's clock has only millisecond resolution, but the errors average out.
   Slices wait in separate *lanes*, so that a lock's waiter does not wait for a slice of every long job.
-  The lanes that have work share the time equally.
+  The lanes take turns, with one batch of slices each.
 - *Large txns* cannot be paced once they are in the log: every member is busy applying them, and all later
   entries wait. So they pass ``admit`` with their cost first. Few are in flight at a time, and after one that
   took t the next one waits t.
@@ -21,7 +21,6 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from enum import Enum, auto
 from math import inf
-from operator import attrgetter
 from typing import Final, TypeVar
 
 from raftkv.errors import TooManyWrites
@@ -81,7 +80,7 @@ class Scheduler:
         self._slices_yield_until = self._txns_yield_until = 0.0
 
         self._lanes = {lane: _SliceQueue() for lane in Lane}
-        self._current = self._lanes[Lane.LONG]  # the queue of the latest batch
+        self._rotation = deque(self._lanes.values())  # the queue of the latest batch is the last
         self._is_running = False
         self._batch_start = self._batch_end = 0.0
         self._charged_seconds = 0.0
@@ -153,16 +152,13 @@ class Scheduler:
         self._charged_seconds += seconds
 
     def _start_batch(self) -> None:
-        turns: list[asyncio.Future[None]] = []
-        while not turns:
-            busy = [queue for queue in self._lanes.values() if queue.waiting]
-            if not busy:
-                self._is_running = False
-                return
-            self._current = min(busy, key=attrgetter("used_seconds"))
-            for queue in self._lanes.values():  # an idle lane saves up no time
-                queue.used_seconds = max(queue.used_seconds, self._current.used_seconds)
-            turns = self._current.take_batch()
+        for _ in self._lanes:
+            self._rotation.rotate(-1)
+            if turns := self._rotation[-1].take_batch():
+                break
+        else:
+            self._is_running = False
+            return
         # Callbacks run in order, so these two bracket the slices that the futures wake.
         self._loop.call_soon(self._on_batch_start)
         for turn in turns:
@@ -182,7 +178,7 @@ class Scheduler:
         waited, took = now - self._batch_end, self._batch_end - self._batch_start + self._charged_seconds
         self._charged_seconds = 0.0
         is_idle = now >= self._slices_yield_until
-        self._current.record_batch(took, IDLE_BATCH_SECONDS if is_idle else BATCH_SECONDS)
+        self._rotation[-1].resize_batch(was_short=took < (IDLE_BATCH_SECONDS if is_idle else BATCH_SECONDS))
         backoff = 0.0 if is_idle else max(0.0, self._backoff_seconds + BACKOFF_FACTOR * took - waited)
         if backoff > MIN_BACKOFF_SECONDS:
             self._backoff_seconds = 0.0
@@ -193,15 +189,14 @@ class Scheduler:
 
 
 class _SliceQueue:
-    """A first-in, first-out queue of turns, and the time that its slices have taken."""
+    """A first-in, first-out queue of turns, and the size of its next batch."""
 
     def __init__(self) -> None:
         self.waiting: deque[asyncio.Future[None]] = deque()
-        self.used_seconds = 0.0
         self._batch_size = 1
 
     def take_batch(self) -> list[asyncio.Future[None]]:
-        """Remove and return the next turns. There are none if all were cancelled."""
+        """Remove and return the next turns. Cancelled ones are dropped."""
         turns: list[asyncio.Future[None]] = []
         while self.waiting and len(turns) < self._batch_size:
             turn = self.waiting.popleft()
@@ -209,10 +204,9 @@ class _SliceQueue:
                 turns.append(turn)
         return turns
 
-    def record_batch(self, seconds: float, allowed_seconds: float) -> None:
-        """Record how long a batch took, and choose the size of the next."""
-        self.used_seconds += seconds
-        self._batch_size = min(2 * self._batch_size, MAX_BATCH_SLICES) if seconds < allowed_seconds else 1
+    def resize_batch(self, *, was_short: bool) -> None:
+        """Double the batch if the last one took little time, and otherwise go back to a single slice."""
+        self._batch_size = min(2 * self._batch_size, MAX_BATCH_SLICES) if was_short else 1
 
 
 def _give_up(turn: asyncio.Future[None]) -> None:

@@ -20,7 +20,7 @@ from raftkv.server.api.decoding import (
     BodyBudget,
     RequestDecoder,
 )
-from raftkv.server.runtime.scheduler import Scheduler
+from raftkv.server.runtime.scheduler import Lane, Scheduler
 from tests.server.api.grpc import raw
 from tests.server.api.http.client import call
 from tests.server.service.fake_node import FakeNode
@@ -41,7 +41,7 @@ class ManualScheduler(Scheduler):
     def record_small_request(self, response: object = None) -> None:
         self.small += 1
 
-    def turn(self) -> asyncio.Future[None]:
+    def turn(self, lane: Lane = Lane.LONG) -> asyncio.Future[None]:
         self.waiting.append(asyncio.get_running_loop().create_future())
         return self.waiting[-1]
 

@@ -121,7 +121,7 @@ def test_a_lane_of_cancelled_turns_does_not_stop_the_others() -> None:
 
 
 @pytest.mark.parametrize("first", Lane)
-def test_lanes_share_the_time_equally_however_many_wait_and_whichever_began(first: Lane) -> None:
+def test_lanes_take_turns_however_many_wait_and_whichever_began(first: Lane) -> None:
     async def main(loop: Clock) -> None:
         scheduler, done = scheduler_on(loop), list[Any]()
 
@@ -139,6 +139,21 @@ def test_lanes_share_the_time_equally_however_many_wait_and_whichever_began(firs
         assert all(9 <= done.count(lane) <= 11 for lane in Lane)
         for task in tasks:
             task.cancel()
+
+    run(main)
+
+
+def test_a_slice_that_stalls_does_not_cost_its_lane_later_turns() -> None:
+    async def main(loop: Clock) -> None:
+        scheduler, done = scheduler_on(loop), list[int]()
+        scheduler.record_small_request()
+        task = loop.create_task(work(loop, scheduler, done, 0))
+        await scheduler.next(Lane.KEY)
+        loop.now += 1  # a garbage collection, for example
+        done.clear()
+        await scheduler.next(Lane.KEY)
+        assert len(done) <= 2
+        task.cancel()
 
     run(main)
 

@@ -182,7 +182,7 @@ async def test_a_read_only_txn_does_not_see_a_write_during_its_compares(kv, node
     for key in (b"a", b"b", b"c"):
         await kv.put(PutRequest(key, b"old"))
 
-    async def write_between_slices():
+    async def write_between_slices(lane=None):
         await kv.put(PutRequest(b"a", b"new"))
 
     monkeypatch.setattr(node.scheduler, "next", write_between_slices)

@@ -20,6 +20,7 @@ from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads.port import is_definite
 from raftkv.raft import Entry, Role
 from raftkv.schema.auth import AuthenticateResponse
+from raftkv.server.runtime.scheduler import Lane
 from raftkv.server.storage.snapshots import DRAFT_SUFFIX
 
 SAMPLE_SECONDS = 0.25
@@ -140,10 +141,10 @@ class ApiRecord:
 
         await write_all(blocks, write_slowly, ratio)
 
-    async def _next_slice(self, wait: Callable[[], Awaitable[None]]) -> None:
+    async def _next_slice(self, wait: Callable[[Lane], Awaitable[None]], lane: Lane = Lane.LONG) -> None:
         if self.now < self.slow_until:
             await asyncio.sleep(SLOW_SLICE_SECONDS)
-        await wait()
+        await wait(lane)
 
     @property
     def now(self) -> float:
