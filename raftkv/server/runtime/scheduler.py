@@ -8,6 +8,8 @@ any, it makes expensive work back off:
   Yielding to the loop is not enough, because each iteration would then run a slice of *every* long job. So
   one slice runs at a time, and after a slice that took t the next one waits 3t. A slice lasts until its task
   next suspends. uvloop's clock has only millisecond resolution, but the errors average out.
+  Slices wait in separate *lanes*, so that a lock's waiter does not wait for a slice of every long job.
+  The lanes take turns, with one batch of slices each.
 - *Large txns* cannot be paced once they are in the log: every member is busy applying them, and all later
   entries wait. So they pass ``admit`` with their cost first. Few are in flight at a time, and after one that
   took t the next one waits t.
@@ -17,6 +19,7 @@ import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from enum import Enum, auto
 from math import inf
 from typing import Final, TypeVar
 
@@ -55,6 +58,15 @@ SECONDS_PER_OPERATION: Final = 50e-6
 _NO_WAIT: Final = nullcontext()
 
 
+class Lane(Enum):
+    """The kinds of sliced work. Each has its own queue."""
+
+    DELIVERY = auto()  # a step of the delivery to synced watchers
+    KEY = auto()  # a read of one or a few keys, or the first slice of a key's watch: all that a lock needs
+    NEW_WATCH = auto()  # the first slice of a range's watch, which is often its only one
+    LONG = auto()
+
+
 async def give_way() -> None:
     """Yield to the event loop once."""
     await asyncio.sleep(0)
@@ -67,9 +79,9 @@ class Scheduler:
         self._loop = loop
         self._slices_yield_until = self._txns_yield_until = 0.0
 
-        self._waiting: deque[asyncio.Future[None]] = deque()
+        self._lanes = {lane: _SliceQueue() for lane in Lane}
+        self._rotation = deque(self._lanes.values())  # the queue of the latest batch is the last
         self._is_running = False
-        self._batch_size = 1
         self._batch_start = self._batch_end = 0.0
         self._charged_seconds = 0.0
         self._backoff_seconds = 0.0
@@ -115,9 +127,9 @@ class Scheduler:
 
     # ---------------------------------------------------------------- sliced work
 
-    async def next(self) -> None:
+    async def next(self, lane: Lane = Lane.LONG) -> None:
         """Wait until the caller may run its next slice. Always yields to the event loop."""
-        await self.turn()
+        await self.turn(lane)
 
     async def run(self, work: Sliced[T]) -> T:
         """Run sliced work and return its result: the first slice immediately, each later one in its turn."""
@@ -126,10 +138,10 @@ class Scheduler:
             await self.next()
         return pauses.result
 
-    def turn(self) -> asyncio.Future[None]:
+    def turn(self, lane: Lane = Lane.LONG) -> asyncio.Future[None]:
         """Return a future that completes when the next slice may run. The slice is its first callback."""
         turn = self._loop.create_future()
-        self._waiting.append(turn)
+        self._lanes[lane].waiting.append(turn)
         if not self._is_running:
             self._is_running = True
             self._loop.call_soon(self._start_batch)
@@ -140,12 +152,11 @@ class Scheduler:
         self._charged_seconds += seconds
 
     def _start_batch(self) -> None:
-        turns: list[asyncio.Future[None]] = []
-        while self._waiting and len(turns) < self._batch_size:
-            turn = self._waiting.popleft()
-            if not turn.cancelled():
-                turns.append(turn)
-        if not turns:
+        for _ in self._lanes:
+            self._rotation.rotate(-1)
+            if turns := self._rotation[-1].take_batch():
+                break
+        else:
             self._is_running = False
             return
         # Callbacks run in order, so these two bracket the slices that the futures wake.
@@ -167,8 +178,7 @@ class Scheduler:
         waited, took = now - self._batch_end, self._batch_end - self._batch_start + self._charged_seconds
         self._charged_seconds = 0.0
         is_idle = now >= self._slices_yield_until
-        is_short = took < (IDLE_BATCH_SECONDS if is_idle else BATCH_SECONDS)
-        self._batch_size = min(2 * self._batch_size, MAX_BATCH_SLICES) if is_short else 1
+        self._rotation[-1].resize_batch(was_short=took < (IDLE_BATCH_SECONDS if is_idle else BATCH_SECONDS))
         backoff = 0.0 if is_idle else max(0.0, self._backoff_seconds + BACKOFF_FACTOR * took - waited)
         if backoff > MIN_BACKOFF_SECONDS:
             self._backoff_seconds = 0.0
@@ -176,6 +186,27 @@ class Scheduler:
         else:
             self._backoff_seconds = backoff
             self._start_batch()
+
+
+class _SliceQueue:
+    """A first-in, first-out queue of turns, and the size of its next batch."""
+
+    def __init__(self) -> None:
+        self.waiting: deque[asyncio.Future[None]] = deque()
+        self._batch_size = 1
+
+    def take_batch(self) -> list[asyncio.Future[None]]:
+        """Remove and return the next turns. Cancelled ones are dropped."""
+        turns: list[asyncio.Future[None]] = []
+        while self.waiting and len(turns) < self._batch_size:
+            turn = self.waiting.popleft()
+            if not turn.cancelled():
+                turns.append(turn)
+        return turns
+
+    def resize_batch(self, *, was_short: bool) -> None:
+        """Double the batch if the last one took little time, and otherwise go back to a single slice."""
+        self._batch_size = min(2 * self._batch_size, MAX_BATCH_SLICES) if was_short else 1
 
 
 def _give_up(turn: asyncio.Future[None]) -> None:
