@@ -109,6 +109,8 @@ def parts_of(card: Card) -> list[str]:
         head.append("")
     if card.harm is not None:
         head.append(f"  The harm in a cluster ({card.harm.claim.name}): {card.harm.detail}")
+        if card.harm.expected:
+            head.append(f"  Expected there: {card.harm.expected}")
     steps = [_step_lines(number, step) for number, step in enumerate(card.steps, 1)]
     parts = ["\n".join(lines) for lines in (head, *steps, _tail(card))]
     return [part for part in parts if part]

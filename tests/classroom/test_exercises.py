@@ -14,7 +14,10 @@ from raftkv.classroom.claims import NO_EXCEPTION, PURE, RETURNS, RIGHT_TYPE
 from raftkv.classroom.exercise import Effort, lessons
 from raftkv.classroom.exercises.ex07_crash.small_log import record
 from raftkv.classroom.sandbox_warnings import SandboxWarnings
-from raftkv.classroom.spec import methods
+from raftkv.classroom.spec import State, methods
+from raftkv.errors import ChangeRefused
+from raftkv.lab.rafttest.script import perform
+from raftkv.raft import Change, ChangeKind, Role
 from tests.classroom import guide
 from tests.classroom.answers import HERE, check
 
@@ -89,6 +92,49 @@ def test_a_static_method_passes(tmp_path):
 def test_an_answer_that_works_only_for_small_sizes_fails(number, old, new, claim, tmp_path):
     card = edited(number, old, new, tmp_path)
     assert card is not None and card.claim.name == claim
+
+
+@pytest.mark.parametrize(
+    ("number", "name", "harm"),
+    [
+        (4, "always_truncates", "leader_completeness"),
+        (4, "deletes_the_conflicting_term", "leader_completeness"),
+        (8, "sole_voter_reads_at_once", "read_is_fresh"),
+    ],
+)
+def test_a_report_shows_the_harm_in_a_cluster(number, name, harm):
+    card = check(number, HERE / "wrong" / f"{number:02}" / f"{name}.py")
+    assert card.harm.claim.name == harm
+
+
+HINT_AT_END_OF_SNAPSHOT = """
+cluster 3
+set n1 1 2 2 4
+set n2 1 2 2 4
+set n3 1 2 3
+partition n1 n2 | n3
+stand n1
+stabilize
+snapshot n1 keeping 2
+heal
+sync n1
+status
+"""
+
+
+@pytest.mark.parametrize("file", sorted((HERE / "right" / "05").glob("*.py")), ids=lambda file: file.stem)
+def test_a_leader_with_a_snapshot_repairs_a_follower(file):
+    output = perform(HINT_AT_END_OF_SNAPSHOT, load(file).module.MyRaft)
+    assert "refused 4, try 3:3" in output and "begins after 3:2" in output
+    assert output.splitlines()[-1].endswith("commit 5")
+
+
+def test_an_answer_that_reads_before_the_no_op_does_not_change_members_before_it():
+    code = load(HERE / "right" / "08" / "inherited_entries_suffice.py").module.MyRaft
+    leader = methods.build(code, State(log=(1, 2), role=Role.LEADER, vote=1))
+    assert leader.may_read()
+    with pytest.raises(ChangeRefused):
+        leader.propose_change(Change(ChangeKind.ADD_LEARNER, 4), b"")
 
 
 def test_a_denied_vote_that_is_recorded_is_blamed_on_the_assignment():

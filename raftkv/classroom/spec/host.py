@@ -28,7 +28,10 @@ PEER_LOGS = "terms of the other logs"
 """The fact that sets the logs of other servers, by id. The default is a copy of this server's log."""
 
 MAX_QUIET_TICKS = 4
-"""Ticks without a new state after which ``Replicate`` ends."""
+"""Rounds without a new state after which ``Replicate`` ends, if the peers have all that can reach them."""
+
+MAX_RESEND_TICKS = 12
+"""The same while a peer is behind. The task of exercise 14 lets a leader wait ten ticks before it resends."""
 
 MAX_ROUNDS = 200
 """Round trips after which ``Replicate`` ends in any case."""
@@ -163,10 +166,22 @@ class Host:
             cluster_state = (*indexes, *self.peer_states().values())
             quiet_rounds = quiet_rounds + 1 if cluster_state in seen_states else 0
             seen_states.add(cluster_state)
-            if quiet_rounds == MAX_QUIET_TICKS:
+            if quiet_rounds >= MAX_QUIET_TICKS and not self._has_peer_behind(limits):
+                return
+            if quiet_rounds == MAX_RESEND_TICKS:
                 return
             if quiet_rounds:
                 self.tick()
+
+    def _has_peer_behind(self, limits: Mapping[int, int]) -> bool:
+        """Return whether a reachable peer has yet to acknowledge an entry, or to commit it."""
+        status, states = self.core.status(), self.peer_states()
+        for node in limits.keys() & status.peers.keys():
+            due = min(limits[node], status.log.last_index)
+            _log, commit = states.get(node, ((), 0))
+            if status.peers[node].match_index < due or commit < min(due, status.commit_index):
+                return True
+        return False
 
     def lose_messages(self) -> None:
         """Drop the messages that are in flight."""
@@ -288,6 +303,7 @@ def run_inputs(code: Any, state: State) -> dict[str, Any]:
         "acknowledged": tuple((message.source, message.index) for message in host.replies if message.success),
         "commitIndex around each acknowledgement": tuple(host.commit_indexes),
         "the last reply is a rejection": bool(host.replies) and not host.replies[-1].success,
+        "rejections": tuple(message for message in host.replies if not message.success),
         "peers": host.peer_states(),
         "the last index on disk": len(host.disk.entries),
         "durable_index": host.core.status().durable_index,

@@ -76,15 +76,17 @@ def _catch_up(core: Any, earlier: State, state: State) -> None:
         core.voted_for = state.vote
 
 
-def arrive(code: Any, state: State, method: str) -> Any:
+def arrive(code: Any, state: State, method: str, prepare: Callable[[Any], object] = lambda core: None) -> Any:
     """Return an instance of the class ``code`` in ``state``.
 
     If ``state.earlier`` is set, the instance starts there, ``method`` is called once, and the same instance
-    is then moved on to ``state``. So it still has whatever that first call has cached.
+    is then moved on to ``state``. So it still has whatever that first call has cached. ``prepare`` gets the
+    core before that call.
     """
     if state.earlier is None:
         return build(code, state)
     core = build(code, state.earlier)
+    prepare(core)
     getattr(core, method)(*deepcopy([*state.earlier.arguments.values()]))
     _catch_up(core, state.earlier, state)
     return _advance(core, state)

@@ -34,6 +34,17 @@ def judge_previous(log: Log, index: int, term: int) -> tuple[str, bool]:
     return ("takes_new_entries", True) if term_at(log, index) == term else ("compares_terms", False)
 
 
+def possibly_shared(log: Log, prev_index: int, prev_term: int) -> int:
+    """Return how many entries before prevLogIndex the leader may have too, judging by their terms."""
+    return sum(term <= prev_term for term in log[: max(0, prev_index - 1)])
+
+
+def judge_rejection(log: Log, prev_index: int, prev_term: int, seen: Seen) -> None:
+    """Allow a rejection to delete the entries that the leader cannot have, and no others."""
+    lengths = range(len(log), possibly_shared(log, prev_index, prev_term) - 1, -1)
+    seen.expect("refusal_keeps_earlier", "the log", *(log[:length] for length in lengths))
+
+
 def judge_merge(log: Log, entries: Sequence[Entry], seen: Seen) -> None:
     """Require that only a conflict deletes entries, and that the log has all of ``entries`` afterwards.
 

@@ -17,6 +17,7 @@ pytestmark = pytest.mark.slow
 CLUSTER = lessons()[14]
 
 WRONG = sorted((HERE / "wrong" / "twists").glob("*/*.py"))
+RIGHT = sorted((HERE / "right" / "twists").glob("*/*.py"))
 
 
 def check(twist: str, file: Path) -> Card | None:
@@ -38,6 +39,12 @@ def test_a_standard_core_fails_under_the_name_of_the_twist(twist: str) -> None:
     card = check(twist, CLUSTER.solution)
     assert card is not None and card.claim.name == twist
     assert card.claim.section.startswith("twist of §") and card.place.startswith("solution.py")
+
+
+@pytest.mark.parametrize("file", RIGHT, ids=lambda file: f"{file.parent.name}-{file.stem}")
+def test_another_right_implementation_of_a_twist_passes(file: Path) -> None:
+    card = check(file.parent.name, file)
+    assert card is None, text(card)
 
 
 @pytest.mark.parametrize("file", WRONG, ids=lambda file: f"{file.parent.name}-{file.stem}")

@@ -34,7 +34,8 @@ class RaftWithoutMerge(Raft):
 
         After ``append_entry`` and ``truncate_from``, there is nothing left to do.
         """
-        start = max(message.prev_index, self.log.first_index)
+        # A rejection may delete uncommitted entries before prevLogIndex too.
+        start = max(min(message.prev_index, self.commit_index + 1), self.log.first_index)
         before = self.log.slice(start, self.log.last_index)
         super().on_append_entries(message)
         after = self.log.slice(start, self.log.last_index)

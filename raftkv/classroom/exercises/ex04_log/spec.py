@@ -1,12 +1,23 @@
 """The specification of the consistency check and of merging entries."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import lru_cache
 from itertools import product
+from typing import Any
 
 from raftkv.classroom.spec import Seen, Spec, State
+from raftkv.classroom.spec.methods import call_method
 from raftkv.classroom.spec.pasts import and_pasts, pasts
-from raftkv.classroom.spec.replication import append_requests, judge_merge, judge_previous
+from raftkv.classroom.spec.replication import (
+    append_requests,
+    judge_merge,
+    judge_previous,
+    judge_rejection,
+    possibly_shared,
+)
 from raftkv.classroom.spec.states import LONG_LOGS, Log, common_prefix, entries_of, logs, term_at
+from raftkv.raft import Entry
 from raftkv.raft.messages import AppendEntries
 
 
@@ -19,23 +30,28 @@ def positions() -> Iterator[State]:
     for log in (*logs(4, (1, 2, 3)), (), *LONG_LOGS):
         indexes = sorted({1, 2, 3, len(log) or 1, len(log) + 1, len(log) + 2})
         terms = sorted({1, 2, 3, 4, *log})
+        current_term = max((3, *log)) + 1  # an entry of the leader's own term could not conflict
         for index, term in ((0, 0), *product(indexes, terms)):
             if index == 1 and term != 1:
                 continue  # the first entry has term 1 in every log
+            if term in log[index:] and term != log[index - 1]:
+                continue  # logs with entries of one term agree up to the first of them
             lowest_commit = min(1, len(log))
-            highest_commit = max(0, min(index - 1, len(log)))  # the entry at ``index`` may conflict
+            highest_commit = possibly_shared(log, index, term)  # the leader has every committed entry
             for commit in sorted({lowest_commit, highest_commit}):
                 arguments = {"prev_index": index, "prev_term": term}
-                yield State(log, term=max(terms), commit=commit, arguments=arguments)
+                yield State(log, current_term, commit=commit, arguments=arguments)
 
 
 def judge_position(state: State, seen: Seen) -> None:
-    """Require the receiver's rule 2 of Figure 2, and an unchanged log if the consistency check passes."""
+    """Require the receiver's rule 2 of Figure 2, and that no entry is deleted which may be the leader's."""
     prev_index, prev_term = state.arguments.values()
     claim, matches = judge_previous(state.log, prev_index, prev_term)
     seen.returns(claim, matches)
-    if matches:  # otherwise the follower is free to delete the conflicting entry at once
+    if matches:
         seen.expect("late_message_keeps_newer", "the log", state.log)
+    else:
+        judge_rejection(state.log, prev_index, prev_term, seen)
 
 
 def _passing_requests(length: int) -> Iterator[tuple[Log, AppendEntries, int]]:
@@ -74,9 +90,28 @@ def own_entries(earlier: State, _: State) -> State:
 
 
 def same_index(earlier: State, state: State) -> State:
-    """Ask for the same index, with the term that the log had there, because a conflict may delete entries."""
-    index, term = state.arguments.values()
-    return earlier._replace(arguments={"prev_index": index, "prev_term": term_at(earlier.log, index) or term})
+    """Ask for the same index, with a term that no entry conflicts with, so that none is deleted."""
+    index = state.arguments["prev_index"]
+    term = term_at(earlier.log, index) if index <= len(earlier.log) else earlier.term
+    return earlier._replace(arguments={"prev_index": index, "prev_term": term})
+
+
+@lru_cache(maxsize=1)
+def _checking_first(code: Any) -> type:
+    """Return a subclass in which the consistency check precedes every merge, as it does in a cluster."""
+
+    def check_and_merge(core: Any, entries: Sequence[Entry]) -> None:
+        prev_index = entries[0].index - 1 if entries else core.commit_index
+        with suppress(NotImplementedError):  # the methods may be written in any order
+            core.check_previous(prev_index, core.log.term(prev_index))
+        code.merge_entries(core, entries)
+
+    return type(code.__name__, (code,), {"merge_entries": check_and_merge})
+
+
+def _observer(method: str) -> Any:
+    """Return an ``observe`` function that calls ``method``."""
+    return lambda code, state: call_method(_checking_first(code), state, method)
 
 
 def judge_entries(state: State, seen: Seen) -> None:
@@ -86,12 +121,13 @@ def judge_entries(state: State, seen: Seen) -> None:
 
 SPECS = (
     Spec("check_previous", positions, judge_position, meaning=("rejected", "accepted")),
-    Spec("merge_entries", and_pasts(merges, own_entries), judge_entries),
+    Spec("merge_entries", and_pasts(merges, own_entries), judge_entries, _observer("merge_entries")),
     # These come last, because it is ``merge_entries`` that changes the log.
     Spec(
         "check_previous",
         lambda: pasts(positions(), same_index),
         judge_position,
+        _observer("check_previous"),
         meaning=("rejected", "accepted"),
     ),
 )

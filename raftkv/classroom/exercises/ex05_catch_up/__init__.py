@@ -25,15 +25,15 @@ class RaftWithoutAnswers(Raft):
     def on_append_reply(self, message: AppendEntriesReply) -> None:
         """Take matchIndex from ``match_after`` on success, even if that value is wrong.
 
-        A rejection that leads back into the snapshot is handled here, so that the student never meets one.
+        The task promises a term for every index, so a leader that has compacted its log handles a rejection
+        without the student's ``backup_next_index``.
         """
         progress = self.progress.get(message.source)
-        if progress is not None and not message.success:
+        if progress is not None and not message.success and self.log.first_index > 1:
             previous = self.log.last_index_not_above(message.hint_index, message.hint_term)
-            if previous < self.log.first_index - 1:
-                progress.recently_active = True
-                progress.refused(message.index, previous + 1)
-                return
+            progress.recently_active = True
+            progress.refused(message.index, previous + 1)
+            return
         if self.role is not Role.LEADER or progress is None or not message.success:
             super().on_append_reply(message)
             return

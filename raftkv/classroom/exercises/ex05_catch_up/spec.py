@@ -1,6 +1,7 @@
 """The specification of a leader's matchIndex and nextIndex."""
 
 from collections.abc import Iterator
+from functools import partial
 from itertools import product
 from typing import Any
 
@@ -82,33 +83,33 @@ def earlier_success(earlier: State, state: State) -> State | None:
 
 
 def rejections() -> Iterator[State]:
-    """Yield every rejection that a follower with a small log can send, and some after a long conflict."""
+    """Yield every rejection that a follower with a small log can send, and some after a long conflict.
+
+    Of the followers that can send a rejection, its state has the one that shares most with the leader.
+    """
     term = 6
     empty_followers = [((1,), ()), ((1, 2), ())]
     long_conflict = (1,) + (3,) * LONG_RUN, (1,) + (2,) * LONG_RUN
-    yielded = set()
+    senders: dict[tuple[Log, AppendEntriesReply], list[Log]] = {}
     for inherited, follower in (*log_pairs(5, (2, 3, 4, 5)), *empty_followers, long_conflict):
         log = (*inherited, term)
         rejected_indexes = range(common_prefix(log, follower) + 1, len(log))
         for previous in rejected_indexes[-5:]:  # of the long conflict, the last few are enough
-            reply = _rejection(log, follower, previous)
-            if (log, reply) not in yielded:
-                yielded.add((log, reply))
-                facts = {NEXT_INDEX: previous + 1, FOLLOWER_LOG: follower}
-                yield State(log, term, Role.LEADER, vote=1, facts=facts, arguments={"message": reply})
+            senders.setdefault((log, _rejection(log, follower, previous)), []).append(follower)
+    for (log, reply), followers in senders.items():
+        facts = {NEXT_INDEX: reply.index + 1, FOLLOWER_LOG: max(followers, key=partial(common_prefix, log))}
+        yield State(log, term, Role.LEADER, vote=1, facts=facts, arguments={"message": reply})
 
 
 def judge_backup(state: State, seen: Seen) -> None:
-    """Allow any nextIndex that skips at least one conflicting term, and no entry that could match."""
+    """Allow any nextIndex that skips what follows the hint and the rejected term, and resends nothing."""
     reply = state.arguments["message"]
-    up_to_hint = state.log[: reply.hint_index]
-    # An entry with a later term than the hint's cannot match, so the best nextIndex is the first of those.
-    lowest = 1 + sum(term <= reply.hint_term for term in up_to_hint)
-    if lowest > reply.hint_index:  # there is none: the follower only lacks entries
-        highest, claim = lowest, "skips_what_is_missing"
-    else:  # it is enough to go back to the first entry of the conflicting term
-        conflicting_term = up_to_hint[-1]
-        highest, claim = 1 + up_to_hint.index(conflicting_term), "one_question_a_term"
+    lowest = common_prefix(state.log, state.facts[FOLLOWER_LOG]) + 1
+    highest, claim = reply.hint_index + 1, "skips_what_is_missing"
+    rejected_term = state.log[reply.index - 1]
+    first_of_term = state.log.index(rejected_term) + 1
+    if rejected_term > reply.hint_term and first_of_term < highest:  # the follower has none of that term
+        highest, claim = first_of_term, "one_question_a_term"
     if seen[RESULT] < lowest:
         claim = "sends_no_more_than_needed"
     seen.returns(claim, *range(lowest, highest + 1))

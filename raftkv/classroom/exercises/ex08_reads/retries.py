@@ -128,6 +128,7 @@ class Retries(ScriptCheck):
 
     def draw(self, rng: Random, stage: Stage) -> Iterator[str]:
         assert isinstance(stage, AccountStage), "see stage()"
+        amounts: dict[tuple[str, int], int] = {}  # a duplicate has the amount of its original
         for _ in range(30):
             client = rng.choice(("anna", "bert", "cleo"))
             newest = stage.newest(client)
@@ -135,4 +136,5 @@ class Retries(ScriptCheck):
             if rng.random() < SNAPSHOT_SHARE:
                 yield "snapshot"
             else:
-                yield f"{client} {number} deposits {rng.randrange(1, 10)}"
+                amount = amounts.setdefault((client, number), rng.randrange(1, 10))
+                yield f"{client} {number} deposits {amount}"

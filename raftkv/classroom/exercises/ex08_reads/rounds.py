@@ -3,9 +3,10 @@
 from typing import Any, NamedTuple
 
 from raftkv.classroom.exercise import NotWritten
+from raftkv.errors import ChangeRefused
 from raftkv.raft.core import Raft
 from raftkv.raft.reads import ReadRequest
-from raftkv.raft.types import Role
+from raftkv.raft.types import Change, Role
 
 
 class Round(NamedTuple):
@@ -45,6 +46,12 @@ class RaftWithoutReads(Raft):
     def answered(self, member: int) -> int:
         """Return the latest round that a server has acknowledged. Provided for the student to call."""
         return self._confirmed_by(member)
+
+    def check_change(self, change: Change) -> None:
+        """Refuse a membership change before the no-op entry is committed, even if reads need not wait."""
+        if self.log.term(self.commit_index) != self.current_term:
+            raise ChangeRefused("the leader has not committed an entry of its term yet")
+        super().check_change(change)
 
     def start_read_round(self) -> None:
         """Start a round for the waiting reads, unless one is in flight."""

@@ -3,14 +3,15 @@
 # ruff: noqa: FBT003 (allowed results and the fields of messages are positional)
 
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import product
 from typing import Any
 
 from raftkv.classroom.exercises.ex08_reads.rounds import Round
 from raftkv.classroom.spec import RESULT, Mismatch, Seen, Spec, State
-from raftkv.classroom.spec.methods import DURABLE_INDEX, act, arrive, call_method
+from raftkv.classroom.spec.methods import DURABLE_INDEX, act, arrive
 from raftkv.classroom.spec.pasts import and_pasts
-from raftkv.classroom.spec.states import followers, leader_states, leaders_of_changing_clusters
+from raftkv.classroom.spec.states import cluster, followers, leader_states, leaders_of_changing_clusters
 
 ANSWERED, ROUND = "latest round that each peer has answered", "latest round that was sent"
 
@@ -19,16 +20,26 @@ AWAITED_ROUND = 2
 
 
 def leaders() -> Iterator[State]:
-    """Yield every small leader, whose own disk may be behind its commitIndex."""
+    """Yield every small leader, whose own disk may be behind its commitIndex, and then sole voters."""
     for state in leader_states(5, 4):
         yield state
         yield state._replace(facts={DURABLE_INDEX: state.log.index(state.term)})
+    for state in leader_states(4, 4):
+        # A sole voter commits an entry of its term as soon as that is on its disk.
+        durable = max(state.commit, state.log.index(state.term))
+        yield state._replace(configurations=cluster(1), facts={DURABLE_INDEX: durable})
 
 
 def judge_may_read(state: State, seen: Seen) -> None:
-    """Require a committed entry of the leader's term, and nothing more."""
-    has_committed_own_entry = state.log[state.commit - 1] == state.term
-    seen.returns("serves_reads" if has_committed_own_entry else "own_term_first", has_committed_own_entry)
+    """Require reads once an entry of the leader's term is committed, and none while they could be stale.
+
+    In between, commitIndex covers exactly the entries of earlier terms, and either result passes.
+    """
+    inherited = state.log.index(state.term)
+    if state.commit > inherited:
+        seen.returns("serves_reads", True)
+    elif state.commit < inherited:
+        seen.returns("own_term_first", False)
 
 
 def readers() -> Iterator[State]:
@@ -43,11 +54,26 @@ def if_it_may_read(earlier: State, _: State) -> State | None:
     return earlier if earlier.commit > earlier.log.index(earlier.term) else None
 
 
+def _ask_may_read(core: Any) -> None:
+    """Call ``may_read``, as the core does before it begins a round."""
+    with suppress(NotImplementedError):  # the methods may be written in any order
+        core.may_read()
+
+
+def _start_round(core: Any) -> Any:
+    """Begin a round with the student's methods, which may keep notes for ``is_confirmed``."""
+    _ask_may_read(core)
+    with suppress(NotImplementedError):
+        return core.begin_round()
+    return Round(core.send_round(), core.commit_index)
+
+
 def begin(code: Any, state: State) -> dict[str, Any]:
     """Call ``begin_round``, and note the heartbeat rounds that it sends."""
-    core = arrive(code, state, "begin_round")
+    core = arrive(code, state, "begin_round", _ask_may_read)
     for _ in range(state.facts["earlier calls"]):
-        core.begin_round()
+        _start_round(core)
+    _ask_may_read(core)
     before = core.reads.round
     number, index = act(core.begin_round)
     return {"number": number, "the read index": index, "before": before, "after": core.reads.round}
@@ -71,7 +97,9 @@ def judge_round(state: State, seen: Seen) -> None:
 
 def answers() -> Iterator[State]:
     """Yield leaders of every small configuration, whose peers have answered older, equal or newer rounds."""
-    for state in leaders_of_changing_clusters():
+    for leader in leaders_of_changing_clusters():
+        # A round begins only after an entry of the leader's term is committed.
+        state = leader._replace(commit=max(leader.commit, leader.log.index(leader.term) + 1))
         peers = followers(state)
         older, newer = AWAITED_ROUND - 1, AWAITED_ROUND + 1
         # Large clusters leave out the newer round, which limits the number of states.
@@ -81,20 +109,21 @@ def answers() -> Iterator[State]:
             yield state._replace(facts=facts, arguments={"round_": Round(AWAITED_ROUND, state.commit)})
 
 
-def first_round(earlier: State, _: State) -> State:
+def first_round(earlier: State, state: State) -> State | None:
     """Ask about a round that no peer has answered yet."""
-    return earlier._replace(arguments={"round_": Round(1, earlier.commit)})
+    return if_it_may_read(earlier._replace(arguments={"round_": Round(1, earlier.commit)}), state)
 
 
 def confirm(code: Any, state: State) -> dict[str, Any]:
-    """Call ``is_confirmed`` after the state's replies."""
-
-    def prepare(core: Any) -> None:
-        core.reads.round = state.facts[ROUND]
-        for peer, number in state.facts[ANSWERED].items():
-            core.progress[peer].confirmed_round = number
-
-    return call_method(code, state, "is_confirmed", prepare)
+    """Begin the awaited round, and call ``is_confirmed`` after the state's replies."""
+    core = arrive(code, state, "is_confirmed", _start_round)
+    core.reads.round = AWAITED_ROUND - 1
+    round_ = _start_round(core)
+    extra = round_.number - AWAITED_ROUND  # an answer may send several rounds at once
+    core.reads.round = max(core.reads.round, state.facts[ROUND] + extra)
+    for peer, number in state.facts[ANSWERED].items():
+        core.progress[peer].confirmed_round = number + extra
+    return {RESULT: act(core.is_confirmed, round_)}
 
 
 def judge_confirmed(state: State, seen: Seen) -> None:

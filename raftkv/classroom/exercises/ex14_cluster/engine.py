@@ -63,6 +63,7 @@ class Server(AcceptsNone, Figure2):
         self._read_term = 0  # the term that the read state belongs to
         self._has_new_entries = False
         super().__init__(node_id, entries, hard_state, rng=rng, election_ticks=election_ticks, emit=emit)
+        self._commit_before_step = self.commit_index  # an answer may raise commitIndex before it merges
 
     def tick(self, intervals: int = 1) -> None:
         """See ``Consensus``. Also resend the pending heartbeat round, in case it was lost."""
@@ -89,8 +90,9 @@ class Server(AcceptsNone, Figure2):
                 if message.term > self.current_term and self.nobody_as("leader") is None:
                     self.become_follower(message.term, self.nobody_as("leader"))
                 last_index, last_term = self.log.last_index, self.log.last_term
+                self._commit_before_step = self.commit_index
                 super().step(message)
-                if self.log.term(last_index) != last_term:  # the answer may have called ``log.truncate_from``
+                if self.log.term(last_index) != last_term:  # queued replies may acknowledge deleted entries
                     self._drop_replies_to_earlier_leaders()
 
     def _drop_replies_to_earlier_leaders(self) -> None:
@@ -205,12 +207,11 @@ class Server(AcceptsNone, Figure2):
         self._has_new_entries = True
 
     def truncate_from(self, index: int) -> None:
-        """Delete the entries from ``index`` on, if there are any, and drop the queued replies about them."""
+        """Delete the entries from ``index`` on, if there are any."""
         if index > self.log.last_index:
             return
-        assert index > self.commit_index, f"entry {index} is committed"
+        assert index > self._commit_before_step, f"entry {index} is committed"
         self.log.truncate_from(index)
-        self._outbox = [one for one in self._outbox if not isinstance(one, AppendEntriesReply)]
 
     def restart_timer(self) -> None:
         """Reset the election timer to a new random timeout. When it expires, ``campaign`` is called."""

@@ -28,7 +28,13 @@ from raftkv.classroom.spec.host import (
     ticks,
 )
 from raftkv.classroom.spec.methods import ELECTION_TICKS, MATCH_INDEX
-from raftkv.classroom.spec.replication import append_requests, judge_commit, judge_merge, judge_previous
+from raftkv.classroom.spec.replication import (
+    append_requests,
+    judge_commit,
+    judge_merge,
+    judge_previous,
+    judge_rejection,
+)
 from raftkv.classroom.spec.states import (
     CURRENT,
     EARLIER,
@@ -40,6 +46,7 @@ from raftkv.classroom.spec.states import (
     log_pairs,
     logs,
     show,
+    term_at,
 )
 from raftkv.raft import NO_NODE, Role
 from raftkv.raft.messages import AppendEntries, AppendEntriesReply, RequestVote, RequestVoteReply
@@ -71,6 +78,8 @@ BLAMES = {name: method for method, names in _PROPERTIES_OF.items() for name in n
 """The method that a property is about, whichever specification or case finds it violated."""
 
 OWN_TERMS = "terms are taken in turn"
+
+CONFLICT_HINTS = "rejections name the conflicting term"
 
 WAYS_INTO_ROLES = (), (TIMEOUT,), (ELECTED,)
 """The inputs after which a follower is a follower, a candidate and a leader."""
@@ -401,13 +410,21 @@ def judge_append(state: State, seen: Seen) -> None:
         accepted = len(request.entries) if matches else 0
         seen.expect(claim, "the reply's index", request.prev_index + accepted)
     seen.expect("follows_the_leader", "leader", request.source)
-    if not matches:  # the log is unchanged, or cut off before the conflicting entry
-        seen.expect(
-            "refusal_changes_nothing",
-            "the log",
-            before["the log"],
-            before["the log"][: request.prev_index - 1],
-        )
+    if not matches:
+        if common_prefix(seen["the log"], before["the log"]) < len(seen["the log"]):  # it has taken entries
+            _unchanged(seen, "refusal_changes_nothing", "the log")
+        judge_rejection(before["the log"], request.prev_index, request.prev_term, seen)
+        if CONFLICT_HINTS in state.facts:
+            judge_hint(before["the log"], _reply(seen, AppendEntriesReply, claim, request))
+
+
+def judge_hint(log: Log, rejection: AppendEntriesReply) -> None:
+    """Require the hint of the twist ``backup_fields``. ``log`` is the follower's, before any deletion."""
+    term = term_at(log, rejection.index) or 0
+    index = log.index(term) + 1 if term else len(log) + 1
+    if (rejection.hint_index, rejection.hint_term) != (index, term):
+        got = f"they are {rejection.hint_index} and {rejection.hint_term}"
+        raise Mismatch("backup_fields", "sent", f"hint_index is {index} and hint_term is {term}", got)
 
 
 def new_leaders() -> Iterator[State]:
@@ -469,6 +486,30 @@ def judge_repair(state: State, seen: Seen) -> None:
             f"nextIndex of n2 is {len(log) + 1}",
             f"it is {seen['nextIndex'][2]}",
         )
+    if CONFLICT_HINTS in state.facts and seen["rejections"]:
+        judge_retries(log, seen)
+
+
+def judge_retries(log: Log, seen: Seen) -> None:
+    """Require that the leader backs up to where a hint of ``backup_fields`` leads, whenever it retries."""
+    targets = []  # each rejected prevLogIndex, and the one to try after it
+    for reply in seen["rejections"]:
+        of_that_term = [index for index, term in enumerate(log, 1) if term == reply.hint_term]
+        targets.append((reply.index, max(of_that_term, default=reply.hint_index - 1)))
+    lowest, _ = targets[0]  # the lowest prevLogIndex so far
+    for request in seen["sent"]:
+        if not isinstance(request, AppendEntries) or request.target != 2 or request.prev_index >= lowest:
+            continue
+        if not request.entries and request.prev_index <= 1:
+            continue  # a heartbeat may name an index at which all logs match
+        allowed = [target for rejected, target in targets if rejected >= lowest > target]
+        if allowed and request.prev_index not in allowed:
+            expected = f"one rejection takes prevLogIndex from {lowest} back to {allowed[0]}"
+            got = f"it retries with prevLogIndex {request.prev_index}"
+            if any(rejected == request.prev_index for rejected, _ in targets):
+                got += f", which n2 rejects too, so the repair takes {len(dict(targets))} rejections"
+            raise Mismatch("backup_fields", "nextIndex", expected, got)
+        lowest = request.prev_index
 
 
 def losses() -> Iterator[State]:
@@ -710,14 +751,21 @@ def _twisted(states: Callable[[], Iterator[State]], twist: str) -> Iterator[Stat
     by_twist: dict[str, dict[str, Any]] = {
         "weighted_votes": {DOUBLE_WEIGHT: (1,)},  # n1 counts twice
         "terms_in_turn": {OWN_TERMS: True},
+        "backup_fields": {CONFLICT_HINTS: True},
     }
     for state in states():
         # The last voter is a witness, which never campaigns.
         is_witness = twist == "witness" and state.node == state.voters[-1]
         # With its double vote, one of two voters is a majority, but an answer may still wait for a reply.
         is_majority_alone = twist == "weighted_votes" and len(state.voters) == 2
-        if not (is_witness or is_majority_alone):
-            yield state._replace(facts={**state.facts, **by_twist.get(twist, {})})
+        if is_witness or is_majority_alone:
+            continue
+        twisted = state._replace(facts={**state.facts, **by_twist.get(twist, {})})
+        requests = (one for one in state.inputs if isinstance(one, RequestVote | AppendEntries))
+        if twist == "witness" and state.voters[-1] in (state.vote, *(one.source for one in requests)):
+            # The last voter campaigns or leads here, so a further voter is the witness.
+            twisted = twisted._replace(configurations=cluster(len(state.voters) + 1))
+        yield twisted
 
 
 def specs(twist: str = "") -> tuple[Spec, ...]:

@@ -51,8 +51,9 @@ def backup_fields(step: Step, ledger: Ledger) -> str | None:
         return None
     match step.event.message:
         case AppendEntries() as request if request.term == step.after.term:
-            return _wrong_refusal(step, request)
-        case AppendEntriesReply() as refusal if not refusal.success:
+            # A follower may delete the entries that its hint is about. ``spec.py`` checks such hints.
+            return None if ledger.members[step.node_id].truncated else _wrong_refusal(step, request)
+        case AppendEntriesReply() as refusal if not refusal.success and refusal.hint_index:
             return _wrong_next(step, refusal)
     return None
 

@@ -47,6 +47,7 @@ class TwistedCore(WholeCore):
         self.own, self.claim = own, claim_of(rule)
         self._own_cases = read_cases(Path(__file__).with_name(f"{rule.name}.txt"))
         self._declared += (self.claim, *(case.claim for case in self._own_cases))
+        self.properties[rule.name] = self.claim
         if instead_of:  # it redefines a majority, so failures about majorities are reported under its name
             self.properties |= dict.fromkeys(ABOUT_MAJORITIES, self.claim)
         self.observer = partial(Observer, (*(one for one in RULES if one not in instead_of), rule))
