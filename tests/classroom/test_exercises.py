@@ -1,7 +1,7 @@
 """Every exercise accepts its right answers, and names the property that a wrong one violates.
 
 A file in ``wrong/NN/`` starts with ``# breaks NAME`` or ``# breaks NAME or NAME``. Every file in
-``right/NN/`` must pass.
+``right/NN/`` must pass. Those named ``variant_*`` are the solution with a few lines changed.
 """
 
 from pathlib import Path
@@ -130,7 +130,7 @@ def test_a_leader_with_a_snapshot_repairs_a_follower(file):
 
 
 def test_an_answer_that_reads_before_the_no_op_does_not_change_members_before_it():
-    code = load(HERE / "right" / "08" / "inherited_entries_suffice.py").module.MyRaft
+    code = load(HERE / "right" / "08" / "variant_inherited_entries_suffice.py").module.MyRaft
     leader = methods.build(code, State(log=(1, 2), role=Role.LEADER, vote=1))
     assert leader.may_read()
     with pytest.raises(ChangeRefused):

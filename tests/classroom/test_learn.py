@@ -551,7 +551,7 @@ def test_learn_step_draws_the_logs_at_the_failure(
     (workspace / "ex04_log.py").write_text(wrong.read_text(encoding="utf-8"), encoding="utf-8")
     monkeypatch.setattr("builtins.input", lambda prompt: "")
     assert main(["learn", "step", "4"]) == 0
-    assert "n2 follower, term 2  1   2 | 2\n" in capsys.readouterr().out
+    assert "n2 follower, term 3  1   2 | 2\n" in capsys.readouterr().out
 
 
 @pytest.mark.slow

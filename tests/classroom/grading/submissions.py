@@ -14,5 +14,6 @@ def hand_in(directory: Path, answers: dict[str, str], name: str = "ex02_vote.py"
 
 
 def answers_to(number: int, kind: str) -> dict[str, str]:
+    """Return the known answers by name, without the right ones that are variants of the solution."""
     files = sorted((HERE / kind / f"{number:02}").glob("*.py"))
-    return {file.stem: file.read_text(encoding="utf-8") for file in files}
+    return {file.stem: file.read_text(encoding="utf-8") for file in files if "variant_" not in file.stem}
