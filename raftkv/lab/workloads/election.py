@@ -116,9 +116,10 @@ class ElectionClient(LeaseHolder):
     async def _resign(self, port: Port) -> Outcome:
         """Resign if this client leads, and revoke its leases in any case."""
         leader, self._leads = self._leads, None
-        if leader is not None:
-            request, message = ("resign", NAME, leader.rev), ResignRequest(leader)
-            self.complete(await self._ask(port, request, message, _resigned), port)
+        if leader is None:
+            return await self.revoke(port)
+        request, message = ("resign", NAME, leader.rev), ResignRequest(leader)
+        self.complete(await self._ask(port, request, message, _resigned), port)
         await self.revoke(port)
         return Outcome.OK
 

@@ -117,10 +117,11 @@ class LockClient(LeaseHolder):
     async def _release(self, port: Port) -> Outcome:
         """Release the lock, and revoke the lease so that the next client need not wait for it."""
         held, self._held = self._held, None
-        if held is not None:
-            self.invoke(("release", self._lock, held.token))
-            response = await port.call(UnlockRequest(key=held.key))
-            self.complete((revision_of(response),), port)
+        if held is None:
+            return await self.revoke(port)
+        self.invoke(("release", self._lock, held.token))
+        response = await port.call(UnlockRequest(key=held.key))
+        self.complete((revision_of(response),), port)
         await self.revoke(port)
         return Outcome.OK
 

@@ -154,8 +154,8 @@ class LeaseHolder(Recorder):
         self._leases.append(lease)
         return lease
 
-    async def revoke(self, port: Port) -> None:
-        """Revoke this client's leases. If a request fails, the next call revokes those that remain.
+    async def revoke(self, port: Port) -> Outcome:
+        """Revoke this client's leases. Return the outcome of a failure, which leaves some for the next call.
 
         A failed request may have left a key in the queue. Waiting for its expiry is not enough: each new
         leader renews all leases, so under frequent faults the key would block every client.
@@ -165,8 +165,9 @@ class LeaseHolder(Recorder):
                 await port.call(LeaseRevokeRequest(ID=self._leases[-1]))
             except RaftKvError as error:
                 if not no_lease(error):
-                    return
+                    return outcome_of(error)
             self._leases.pop()
+        return Outcome.OK
 
 
 async def read_first(port: Port, message: Any) -> Any:

@@ -1,5 +1,6 @@
 """Every workload finds a correct cluster valid, and is deterministic."""
 
+from collections import Counter
 from random import Random
 from types import SimpleNamespace
 from typing import Any
@@ -11,6 +12,7 @@ from raftkv.lab.checkers import MODELS, Validity, check_list_append
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.registry import CheckOptions
 from raftkv.lab.workloads import NAMES, make
+from raftkv.lab.workloads.port import NotSent
 from raftkv.schema.election import CampaignRequest, ResignRequest
 from raftkv.schema.lease import LeaseRevokeRequest
 from raftkv.schema.lock import LockRequest, UnlockRequest
@@ -131,3 +133,43 @@ def test_a_client_does_not_queue_behind_a_key_that_it_abandoned(name, lost, lost
     assert not losses
     assert played.outcomes[-1] == (0, take, Outcome.OK)
     assert played.validity() is Validity.VALID, played.explained()
+
+
+@pytest.mark.parametrize(("error", "outcome"), [(NotSent, Outcome.FAIL), (RequestTimedOut, Outcome.UNKNOWN)])
+@pytest.mark.parametrize("name", NAMES)
+def test_an_operation_that_no_node_answered_is_not_acknowledged(name, error, outcome) -> None:
+    """Three of every five requests get no answer, which leaves clients with leases but without the lock."""
+    counts = Counter()
+
+    class Flaky(ForwardingPort):
+        def count(self):
+            counts["sent"] += 1
+            if counts["sent"] % 5 < 3:
+                raise error("no answer")
+            counts["answered"] += 1
+
+        async def call(self, message):
+            self.count()
+            return await super().call(message)
+
+        def watch(self, request):
+            self.count()
+            return super().watch(request)
+
+        def observe(self, request):
+            self.count()
+            return super().observe(request)
+
+    workload, unanswered = make(name, clients=1, random=Random(1)), set()
+    client = workload.client(0)
+
+    async def run(words, port):
+        sent, counts["answered"] = counts["sent"], 0
+        result = await client.run(words, port)
+        if counts["sent"] > sent and not counts["answered"]:
+            unanswered.add(result)
+        return result
+
+    workload.client = lambda number: SimpleNamespace(run=run, give_up=client.give_up)
+    play(workload, clients=1, words=80, bend=Flaky, last=False)
+    assert unanswered and unanswered <= {Outcome.FAIL, outcome}
