@@ -138,6 +138,16 @@ def test_a_member_gets_time_to_recover_from_a_lost_snapshot_offer(requests: str)
     assert result.simulated > 20 + run.LIVENESS_SECONDS, "n3 no longer waits for the offer"
 
 
+def test_without_a_lost_offer_a_long_election_timeout_gives_requests_no_more_time(monkeypatch) -> None:
+    async def too_slow(self) -> None:
+        await asyncio.sleep(run.LIVENESS_SECONDS + 1)
+
+    monkeypatch.setattr("raftkv.lab.sim.run._Run._probe", too_slow)
+    calm = "# raftkv scenario 1\noption election-timeout 3000\nheal at 1 with n1 n2 n3\n"
+    assert run_scenario(parse_scenario(calm)).check == "liveness of requests"
+    assert run_scenario(parse_scenario(LOST_SNAPSHOT_OFFER)).passed
+
+
 def test_a_faulty_run_counts_its_faults() -> None:
     text = "at 1.5 cut n1>n2 n2>n1 for 1\nat 2 crash n3 all\nat 3.5 start n3"
     scenario = parse_scenario(f"# raftkv scenario 1\nnodes 3\nseed 5\n{text}\nheal at 5 with n1 n2 n3\n")

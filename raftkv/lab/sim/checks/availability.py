@@ -10,7 +10,6 @@ from collections import Counter, deque
 from collections.abc import Collection
 from dataclasses import dataclass
 from math import ceil, inf
-from typing import NamedTuple
 
 from raftkv.errors import NodeStopped, NoLeader, NoSpace, NotLeader, RequestTimedOut, TooManyRequests
 from raftkv.lab.sim.checks.health import Health
@@ -102,14 +101,19 @@ WAITS: dict[type, int] = {
 """The requests that are checked, and how many request timeouts each may take even without a quorum."""
 
 
-class _Request(NamedTuple):
-    """A request in flight. ``alone`` means that its member had no other proposal or unapplied entry."""
+@dataclass(slots=True)
+class _Request:
+    """A request in flight. ``alone`` means that its member had no other proposal or unapplied entry.
+
+    ``lease_expired`` is set for a keepalive that may have found its lease expired at the leader.
+    """
 
     member: Member
     node: Node
     kind: type
     begun: float
     alone: bool
+    lease_expired: bool = False
 
 
 @dataclass(slots=True)
@@ -506,6 +510,8 @@ class Availability(Listener):
         for call, request in requests.items():
             if request.member.node is not request.node:
                 continue  # its member has stopped since
+            if request.kind is LeaseKeepAliveRequest and self._may_find_expired(request, call.request.ID):
+                request.lease_expired = True
             has_ended = call.clock_after is not None
             if has_ended:
                 self._check_error(request, call)
@@ -513,6 +519,16 @@ class Availability(Listener):
                 self._requests[call] = request
                 self._check_not_overdue(request, call)
         self._check_leaks()
+
+    def _may_find_expired(self, request: _Request, lease: int) -> bool:
+        """Return whether the leader's lease has expired, and its keepalive may not have arrived before."""
+        leader = self._leadership
+        if leader is None or lease not in leader.node.machine.leases:
+            return False
+        is_due = self._world.loop.now - request.begun > self._timeout + SLACK_SECONDS
+        if is_due and self._serving_leader(request.member, request.begun - SETTLE_TIMEOUTS * self._timeout):
+            return False
+        return leader.node.lessor.seconds_left(lease) <= 0
 
     def _check_not_overdue(self, request: _Request, call: ApiCall) -> None:
         """Check the two deadlines of a request that is still open.
@@ -542,8 +558,8 @@ class Availability(Listener):
 
     def _has_deadline(self, request: _Request) -> bool:
         """Return whether a healthy quorum must complete a request, in spite of the scenario's limits."""
-        if request.kind is LeaseKeepAliveRequest and request.begun <= self._corrupt_at:
-            return False  # if its lease has expired, it waits for a revocation, which that alarm forbids
+        if request.lease_expired and request.begun <= self._corrupt_at:
+            return False  # it waits for a revocation, which that alarm forbids
         return request.kind is RangeRequest or not self._may_drop_writes
 
     def _check_error(self, request: _Request, call: ApiCall) -> None:

@@ -1,7 +1,10 @@
 """The availability checks: each script passes, and fails during its faults if raftkv is broken."""
 
+import asyncio
+
 import pytest
 
+from raftkv.errors import RequestTimedOut
 from raftkv.lab.mutants.catalogue import BY_ID
 from raftkv.lab.sim.checks.health import Health
 from raftkv.lab.sim.faults.driver import KINDS
@@ -92,6 +95,18 @@ def test_a_renewal_may_wait_for_a_revocation_that_the_corrupt_alarm_forbids(clea
     alarm = CORRUPT.format(2, "activate"), CORRUPT.format(cleared_at, "deactivate")
     result = run(renewal_of_an_expired_lease(*alarm))
     assert result.passed, result.detail
+
+
+@pytest.mark.parametrize("ttl", [600, 8], ids=["live", "expires meanwhile"])
+def test_the_renewal_of_a_live_lease_has_its_deadline_during_the_corrupt_alarm(ttl):
+    async def time_out(*_):
+        await asyncio.sleep(5)
+        raise RequestTimedOut("planted")
+
+    alarm = CORRUPT.format(2, "activate"), CORRUPT.format(13.5, "deactivate")
+    lines = renewal_of_an_expired_lease(*alarm).replace("TTL=2", f"TTL={ttl}")
+    assert run(lines).passed
+    assert run(lines, setting(Lessor, "keep_alive", time_out)).check == "liveness of requests"
 
 
 def test_a_renewal_has_its_deadline_again_after_the_corrupt_alarm():
