@@ -210,6 +210,7 @@ class Explained:
     def _verify_order(self, key, earlier, later, ground):
         """Verify why one write of a key precedes another. Each is the writer's label and the value."""
         (source, before), (target, after) = earlier, later
+        ground = ground.removesuffix("; only this order could explain that stale read")
         assert before in writes(self.listed[source], key) and after in writes(self.listed[target], key), (
             ground
         )

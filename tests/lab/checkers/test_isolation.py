@@ -2,6 +2,7 @@
 
 import json
 import random
+import re
 from collections import Counter
 from functools import cache
 from itertools import combinations, permutations
@@ -494,6 +495,33 @@ def test_a_lost_append_names_the_read_that_lacks_it():
 def test_register_anomalies_are_explained(lines, name, words):
     anomalies = check_rw_register(as_registers(txns(*lines))).anomalies
     assert words in {one.name: one.text for one in anomalies}[name]
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ["0 0-1 x+1", "1 2-3 x=1 x+2", "2 4-5 x=2", "3 6-7 x=1"],
+        ["0 0-1 x+1", "1 2-3 x+2", "2 4-5 x=2", "3 6-7 x=1", "2 8-9 x=2"],
+        ["0 0-3 x+1", "1 0-2 x+2", "2 4-5 x=2", "3 6-7 x=1"],
+        ["0 0-1 x+1", "1 2-3 x+2", "3 4-5 x=2", "0 6-7 x=2", "3 8-9 x=1"],
+    ],
+    ids=["read and overwritten", "a right read follows", "overlapping writes", "on one process"],
+)
+def test_the_evidence_accuses_the_stale_read_and_keeps_the_order_of_the_writes(lines):
+    history = as_registers(txns(*lines))
+    [stale] = (one for one in history if one.output == (("r", "x", 1),))
+    anomalies = check_rw_register(history).anomalies
+    assert anomalies
+    for one in anomalies:
+        Explained(one, history).verify()
+        assert stale in one.operations and not re.search("write of 1.*followed", one.text), one.text
+
+
+def test_an_order_that_only_a_stale_read_gives_says_so():
+    """Sessions ignore real time, so no other cycle rules out their levels."""
+    history = as_registers(txns("0 0-1 x= x+1", "1 2-3 x+2", "1 4-5 x=1"))
+    [anomaly] = check_rw_register(history, "strong-session-snapshot-isolation").anomalies
+    assert "only this order could explain that stale read" in anomaly.text
 
 
 def test_read_skew_between_blind_writes_rules_out_snapshot_isolation_but_not_read_committed():

@@ -200,7 +200,11 @@ class _Analysis:
 
     @cached_property
     def _certain_graph(self) -> Graph:
-        """The dependencies that hold even below snapshot isolation.
+        """The dependencies that hold even below snapshot isolation."""
+        return self._certain(self._graph)
+
+    def _certain(self, graph: Graph) -> Graph:
+        """Return those of the dependencies that hold even below snapshot isolation.
 
         For lists, that is all of them. The WW edges of registers are inferred on the assumption of snapshots,
         so they are dropped, except, with ``writes_follow_reads``, where a transaction overwrites what it
@@ -208,29 +212,57 @@ class _Analysis:
         """
         order = self._order
         if isinstance(order, ListOrder):
-            return self._graph
+            return graph
 
         def is_certain(source: int, edge: Edge) -> bool:
             return edge.kind != WW or (self._writes_follow_reads and order.follows_read(source, edge))
 
-        return [[edge for edge in edges if is_certain(node, edge)] for node, edges in enumerate(self._graph)]
+        return [[edge for edge in edges if is_certain(node, edge)] for node, edges in enumerate(graph)]
 
     def _report_cycles(self) -> None:
         """Report the cycles among the known dependencies."""
-        transactions = self._transactions
-        for cycle in _shortest_first(self._certain_graph):
-            if cycle.name not in transactions.anomalies:
-                transactions.anomalies[cycle.name] = Explanation(transactions, self._order).of_cycle(cycle)
-        if transactions.verb == APPEND:
-            return
+        transactions, order = self._transactions, self._order
+        cycles = self._cycles(self._graph, self._certain_graph)
+        if isinstance(order, RegisterOrder):
+            cycles = self._accusing_stale_reads(cycles, order)
+        for name, cycle in cycles.items():
+            transactions.anomalies[name] = Explanation(transactions, order).of_cycle(cycle)
+
+    def _cycles(self, graph: Graph, certain: Graph) -> dict[str, Cycle]:
+        """Return the shortest cycle of each anomaly that is not reported yet."""
+        known = self._transactions.anomalies
+        cycles: dict[str, Cycle] = {}
+        for cycle in _shortest_first(certain):
+            if cycle.name not in known:
+                cycles.setdefault(cycle.name, cycle)
+        if self._transactions.verb == APPEND:
+            return cycles
         # Registers have further WW edges from snapshot isolation upwards. A G0 or G1c that needs them does
         # not violate the weaker levels, so it gets another name.
-        for cycle in _shortest_first(self._graph):
+        for cycle in _shortest_first(graph):
             name = re.sub("^G0|^G1c", CYCLIC_VERSIONS, cycle.name)
-            if _adds_levels(name, transactions.anomalies):
-                transactions.anomalies[name] = Explanation(transactions, self._order).of_cycle(
-                    cycle._replace(name=name)
-                )
+            if _adds_levels(name, [*known, *cycles]):
+                cycles[name] = cycle._replace(name=name)
+        return cycles
+
+    def _accusing_stale_reads(self, cycles: dict[str, Cycle], order: RegisterOrder) -> dict[str, Cycle]:
+        """Replace the cycles that order two versions by a stale read. The same levels stay ruled out.
+
+        Such a cycle is a sound proof, but it reverses the order of two writes and so accuses a right read.
+        """
+        reversing = [name for name, one in cycles.items() if any(map(order.rests_on_stale_read, one.edges))]
+        if not reversing:
+            return cycles
+        graph: Graph = [[] for _ in self._transactions.operations]
+        order.add_edges(graph, order.stale_reads)
+        add_orders(graph, self._transactions, self._took_part)
+        direct = self._cycles(graph, self._certain(graph))
+        kept = {name: cycle for name, cycle in cycles.items() if name not in reversing}
+        kept |= {name: direct[name] for name in reversing if name in direct}
+        for name, cycle in (*direct.items(), *cycles.items()):
+            if _adds_levels(name, [*self._transactions.anomalies, *kept]):
+                kept[name] = cycle
+        return kept
 
 
 def _adds_levels(name: str, others: Collection[str]) -> bool:

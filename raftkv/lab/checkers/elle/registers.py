@@ -16,7 +16,7 @@ that the rules leave open.
 
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Container, Hashable, Iterator, Sequence
 from functools import cached_property
 from math import inf
 
@@ -35,6 +35,9 @@ _NO_ORDER = 0
 _Pair = tuple[Hashable, int, int, int]
 """A key, a version, a later version, and the order of transactions on which that rests."""
 
+_Read = tuple[int, Hashable]
+"""A transaction, and a key that it reads."""
+
 
 class RegisterOrder:
     """The known part of the order of each register's versions."""
@@ -49,8 +52,8 @@ class RegisterOrder:
         """Transaction -> key -> the version that it reads, or else writes."""
         self._last: list[dict[Hashable, int]] = [{} for _ in transactions.operations]
         """Transaction -> key -> the version that it writes, or else reads."""
-        self._spans: dict[Hashable, dict[int, tuple[float, float]]] = defaultdict(dict)
-        """Key -> version -> the first return and the last call of the transactions that have it."""
+        self._first_returns: dict[Hashable, dict[int, float]] = defaultdict(dict)
+        """Key -> version -> the first return of the transactions that have it."""
         self._observed: list[tuple[int, Edge]] = []
         """The WR edges, each with its source."""
         self._took_part = took_part
@@ -87,15 +90,14 @@ class RegisterOrder:
     def _add_use(self, number: int, key: Hashable, version: int) -> None:
         """Record that transaction ``number`` read or wrote a version. Its read must be recorded first.
 
-        This updates the first and the last version of the key that the transaction used, and the version's
-        span: the earliest return and the latest call among the transactions that used it.
+        This updates the first and the last version of the key that the transaction used, and the earliest
+        return among the transactions that used the version.
         """
         self._first[number].setdefault(key, version)
         self._last[number][key] = version
         if version != _INITIAL:
-            call, end = self._transactions.operations[number].call, self._end_of(number)
-            first_return, last_call = self._spans[key].get(version, (inf, -inf))
-            self._spans[key][version] = min(first_return, end), max(last_call, call)
+            first_returns = self._first_returns[key]
+            first_returns[version] = min(first_returns.get(version, inf), self._end_of(number))
 
     def _end_of(self, number: int) -> float:
         return returned(self._transactions.operations[number])
@@ -103,18 +105,20 @@ class RegisterOrder:
     def _value(self, key: Hashable, version: int) -> Hashable:
         return None if version == _INITIAL else self._transactions.writes[version][key][-1]
 
-    def add_edges(self, graph: Graph) -> None:
+    def add_edges(self, graph: Graph, stale: Container[_Read] = ()) -> None:
         """Add the WR edges, and edges from each version's writer and readers to the later writers.
 
         A version of a key is identified by the number of the transaction that wrote it, so it is also a node
-        of the graph. Its writer gets WW edges, and its readers get RW edges.
+        of the graph. Its writer gets WW edges, and its readers get RW edges. A read in ``stale`` does not
+        show that its version is later than another.
         """
         for writer, edge in self._observed:
             graph[writer].append(edge)
         # (key, version, Edge.order) -> the writers of later versions, with their values
         later: dict[tuple[Hashable, int, int], dict[int, Hashable]] = defaultdict(dict)
-        for (key, before, after, order), _transactions in self._pairs():
-            if before != after and _INITIAL not in (before, after):
+        for (key, before, after, order), (first, second) in self._pairs():
+            is_distrusted = first != second and (second, key) in stale
+            if before != after and _INITIAL not in (before, after) and not is_distrusted:
                 later[key, before, order][after] = self._value(key, after)
         for (key, version, order), writers in later.items():
             value = self._value(key, version)
@@ -124,14 +128,14 @@ class RegisterOrder:
                 targets = Targets(graph, key, writers)
                 for reader in readers:
                     targets.lead(reader, RW, value, order=order)
-        for key, spans in self._spans.items():
-            self._add_by_time(graph, key, spans)
+        for key in self._first_returns:
+            self._add_by_time(graph, key, stale)
 
     def open_versions(self) -> Versions:
         """Return key -> writer -> the readers of its value, for the search that orders the writes."""
         return {
-            key: {version: self._readers[key].get(version, ()) for version in spans}
-            for key, spans in self._spans.items()
+            key: {version: self._readers[key].get(version, ()) for version in versions}
+            for key, versions in self._first_returns.items()
         }
 
     def follows_read(self, source: int, edge: Edge) -> bool:
@@ -167,23 +171,29 @@ class RegisterOrder:
                 if operation.outcome is Outcome.OK:
                     latest_on_key[operation.process, key] = number
 
-    def _add_by_time(self, graph: Graph, key: Hashable, spans: dict[int, tuple[float, float]]) -> None:
+    def _add_by_time(self, graph: Graph, key: Hashable, stale: Container[_Read]) -> None:
         """Add the RW edges from reads of the initial state, and those that real time proves.
 
         Version b is later than a if some transaction that used a returned before one that used b was called.
-        ``spans`` has each version's earliest such return and latest such call. With the versions sorted by
-        that call, the later ones are all those from an index ``start`` on.
+        With the versions sorted by the latest such call, the later ones are those from an index on.
         """
-        last_call_of = {version: last_call for version, (_, last_call) in spans.items()}
-        versions = sorted(spans, key=last_call_of.__getitem__)
+        first_returns, operations = self._first_returns[key], self._transactions.operations
+        last_call_of = {
+            version: max(
+                operations[one].call
+                for one in self._users(key, version)
+                if one == version or (one, key) not in stale
+            )
+            for version in first_returns
+        }
+        versions = sorted(first_returns, key=last_call_of.__getitem__)
         last_calls = [last_call_of[version] for version in versions]
         targets = Targets(graph, key, {version: self._value(key, version) for version in versions})
         for version, readers in self._readers[key].items():
             if version == _INITIAL:  # all versions are later
                 start, order = 0, _NO_ORDER
             else:
-                first_return, _ = spans[version]
-                start, order = bisect_right(last_calls, first_return), REALTIME
+                start, order = bisect_right(last_calls, first_returns[version]), REALTIME
             for reader in readers:
                 targets.lead(reader, RW, self._value(key, version), order=order, start=start, skip=version)
 
@@ -197,25 +207,69 @@ class RegisterOrder:
         source_value, _target_value = edge.elements
         if edge.kind not in (WW, RW) or source_value is None:  # every write follows the initial state
             return ""
-        key, version = edge.key, self._transactions.writers[edge.key][source_value]
+        version = self._transactions.writers[edge.key][source_value]
         before, after = map(show, edge.elements)
         start = ": " if edge.kind == WW else f", which followed {labels.label(version)}'s write of {before}: "
-        if edge.order == REALTIME:
-            first = min(self._users(key, version), key=self._end_of)
-            second = max(
-                self._users(key, edge.target), key=lambda one: self._transactions.operations[one].call
-            )
-        else:
-            first, second = self._proofs[key, version, edge.target, edge.order]
+        first, second = self._proof(edge)
         if first == second:
             return f"{start}{labels.label(first)} read {before} and then wrote {after}"
         earlier = self._use(first, version, before, labels)
         later = self._use(second, edge.target, after, labels)
+        end = "; only this order could explain that stale read" if self.rests_on_stale_read(edge) else ""
         if edge.order == REALTIME:
-            return f"{start}{earlier} and had returned before {later}"
+            return f"{start}{earlier} and had returned before {later}{end}"
         if edge.order == PROCESS:
-            return f"{start}{earlier}, and then on the same process {later}"
-        return f"{start}{earlier}, and {later} and also observed a write of {labels.label(first)}"
+            return f"{start}{earlier}, and then on the same process {later}{end}"
+        return f"{start}{earlier}, and {later} and also observed a write of {labels.label(first)}{end}"
+
+    def rests_on_stale_read(self, edge: Edge) -> bool:
+        """Return whether only a stale read shows that an edge's target wrote the later value."""
+        if edge.kind not in (WW, RW) or edge.elements[0] is None:
+            return False
+        _first, second = self._proof(edge)
+        return second != edge.target and (second, edge.key) in self.stale_reads
+
+    def _proof(self, edge: Edge) -> tuple[int, int]:
+        """Return the two transactions that order an edge's values. A stale read is the last choice."""
+        key, operations = edge.key, self._transactions.operations
+        version = self._transactions.writers[key][edge.elements[0]]
+        if edge.order != REALTIME:
+            return self._proofs[key, version, edge.target, edge.order]
+        first = min(self._users(key, version), key=self._end_of)
+        later = [one for one in self._users(key, edge.target) if operations[one].call > self._end_of(first)]
+        if edge.target in later:
+            return first, edge.target
+        return first, min(later, key=lambda one: ((one, key) in self.stale_reads, self._end_of(one)))
+
+    @cached_property
+    def stale_reads(self) -> set[_Read]:
+        """The reads of a version that earlier replies show to be overwritten. They decide no verdict."""
+        operations = self._transactions.operations
+        stale: set[_Read] = set()
+        current: dict[Hashable, set[int]] = defaultdict(set)  # the versions not known to be overwritten
+        overwritten_at: dict[tuple[Hashable, int], float] = {}  # for the others, the reply that showed it
+        for number in sorted(range(len(operations)), key=self._end_of):
+            for key, first in self._first[number].items():
+                last = self._last[number][key]
+                if first not in (number, _INITIAL):  # it reads another transaction's write
+                    is_old = overwritten_at.get((key, first), inf) < operations[number].call
+                    writers = (one for one in self._sources[number] if key in self._transactions.writes[one])
+                    if is_old or any(self._supersedes(writer, key, first) for writer in writers):
+                        stale.add((number, key))
+                if last == _INITIAL or (last != number and (number, key) in stale):
+                    continue
+                current[key] |= {
+                    one for one in {first, last} - {_INITIAL} if (key, one) not in overwritten_at
+                }
+                for older in [one for one in current[key] if self._supersedes(number, key, one)]:
+                    current[key].remove(older)
+                    overwritten_at[key, older] = self._end_of(number)
+        return stale
+
+    def _supersedes(self, number: int, key: Hashable, version: int) -> bool:
+        """Return whether a transaction ends with a later version, by its own read or by real time."""
+        is_later = self._first_returns[key][version] < self._transactions.operations[number].call
+        return self._last[number][key] != version and (is_later or self._first[number][key] == version)
 
     def _users(self, key: Hashable, version: int) -> list[int]:
         return [version, *self._readers[key].get(version, ())]
@@ -225,5 +279,10 @@ class RegisterOrder:
 
     @cached_property
     def _proofs(self) -> dict[_Pair, tuple[int, int]]:
-        """The two transactions that prove each pair of versions; of several proofs, the first."""
-        return dict(reversed(list(self._pairs())))
+        """The two transactions that prove each pair of versions. A stale read is the last choice."""
+
+        def uses_stale_read(fact: tuple[_Pair, tuple[int, int]]) -> bool:
+            (key, _before, after, _order), (_first, second) = fact
+            return second != after and (second, key) in self.stale_reads
+
+        return dict(reversed(sorted(self._pairs(), key=uses_stale_read)))
