@@ -69,16 +69,15 @@ def check_again(path: Path, min_ops: int | None = None) -> Record:
 
 
 def _tell_first_wrong_answer(directory: RunDirectory, record: Record) -> None:
-    """Search the invalid histories for the story, which older releases recorded only for a register."""
+    """Search the invalid histories for the story. An older release may have recorded none."""
     invalid = {one.model for one in record.findings if one.verdict.validity is Validity.INVALID}
-    files = {model: file for model, file in directory.histories().items() if model in invalid}
-    if files.keys().isdisjoint(PREFIX_MODELS):
+    told = invalid & {*PREFIX_MODELS, CasRegister.name}
+    files = {model: file for model, file in directory.histories().items() if model in told}
+    if not files:
         return
     with noting_errors(record):
         record.histories = {
-            model: list(filter(str.strip, read_text(file).split("\n")))
-            for model, file in files.items()
-            if model in (*PREFIX_MODELS, CasRegister.name)
+            model: list(filter(str.strip, read_text(file).split("\n"))) for model, file in files.items()
         }
         if lines := story(record):
             record.facts["story"] = lines

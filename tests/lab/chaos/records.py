@@ -81,6 +81,14 @@ def a_failed_record(text: str = "wrong") -> Record:
     return record
 
 
+def a_stale_read_record(text: str = "wrong") -> Record:
+    """The failed run with a history that shows its invalid read, as a story requires."""
+    record, history = a_failed_record(text), operations()
+    history[11] = history[11]._replace(output="8")
+    record.histories = {"cas-register": list(write_history(history, CasRegister()))}
+    return record
+
+
 def a_broken_lock_record() -> Record:
     """The same run with a lock that clients 1 and 2 both hold from 1.5 s to 2 s."""
     history = []

@@ -10,6 +10,7 @@ from itertools import pairwise, takewhile
 from typing import NamedTuple
 
 from raftkv.lab.chaos.report.requests import key_name
+from raftkv.lab.checkers.elle.explanations import CycleAnomaly
 from raftkv.lab.checkers.elle.transactions import Cited, TransactionAnomaly, requested_steps
 from raftkv.lab.checkers.formats.records import BANK, COUNTER, SET, Records
 from raftkv.lab.checkers.history import Operation, Outcome, returned
@@ -178,7 +179,7 @@ def _of_bank(wrong: Operation, history: Sequence[Operation], total: int | None) 
 def _of_transactions(
     wrong: Operation, history: Sequence[Operation], named: Sequence[Operation], anomaly: Anomaly
 ) -> Contradiction:
-    """Tell the anomaly's transactions, and those that wrote the elements that it is about."""
+    """Tell the anomaly's transactions, those that wrote the elements that it is about, and its evidence."""
     assert isinstance(anomaly, TransactionAnomaly)
     cited = anomaly.cited
     # A stale read of a register may only fix the order of two writes. The cycle then lacks the missed one.
@@ -204,7 +205,9 @@ def _of_transactions(
         remarks = [f"two transactions read the same value of {key_name(key)} and changed it" for key in cited]
     elif anomaly.name in ("internal", "future-read"):  # these are about the wrong transaction alone
         remarks = [anomaly.text.splitlines()[-1].replace("T1", "it", 1)]
-    return Contradiction(told, f"; {remarks[0]}" if remarks else "", cited)
+    evidence = {one.call for one in anomaly.evidence} if isinstance(anomaly, CycleAnomaly) else ()
+    told += [one for one in history if one.call in evidence and one not in told]
+    return Contradiction(told[:MAX_TRANSACTIONS], f"; {remarks[0]}" if remarks else "", cited)
 
 
 _Writers = Mapping[tuple[Hashable, Hashable], Operation]

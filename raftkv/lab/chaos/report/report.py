@@ -4,18 +4,29 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 
+from raftkv.lab.chaos.checks.verdict import timed
 from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.report.page import render
 from raftkv.lab.chaos.report.report_data import document, summary
 from raftkv.lab.chaos.report.run_dir import HISTORY, fault_object, finding_object
-from raftkv.lab.chaos.report.wording import evidence_lines, notes, rule_lines, story_lines
+from raftkv.lab.chaos.report.wording import (
+    evidence_lines,
+    notes,
+    rule_lines,
+    story_lines,
+    told_register_operations,
+)
 from raftkv.lab.checkers.formats.sources import read_text
+from raftkv.lab.checkers.history import NamedProcess, Operation
 from raftkv.lab.checkers.picture.page import evidence
-from raftkv.lab.checkers.picture.svg import tag
+from raftkv.lab.checkers.picture.svg import tag, text
+from raftkv.lab.checkers.picture.timeline import PictureTimeline
 from raftkv.lab.checkers.registry import MODELS, NOTHING, report_text
+from raftkv.lab.checkers.report import Report
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.junit import Case, suite
 from raftkv.lab.workloads.port import Finding
+from raftkv.lab.workloads.record import client_name
 
 PAGE, SUMMARY, JUNIT = "report.html", "report.json", "junit.xml"
 
@@ -55,8 +66,8 @@ def junit(record: Record, other_warnings: Sequence[str] = ()) -> bytes:
         coverage = "skipped"
     else:
         coverage = ""
-    text = record.error or "\n".join(record.reasons)
-    cases.append(Case("enough happened", coverage, text, output=[*notes(record), *other_warnings]))
+    message = record.error or "\n".join(record.reasons)
+    cases.append(Case("enough happened", coverage, message, output=[*notes(record), *other_warnings]))
     return suite(name, facts.get("stopped", facts["time"]), cases)
 
 
@@ -80,5 +91,18 @@ def _history_picture(directory: Path, record: Record) -> str:
         if report is None and finding.model in MODELS and file.is_file():
             report = report_text(read_text(file), file.name, NOTHING, finding.model)
         if report is not None and report.examined.verdict.validity is Validity.INVALID:
-            return tag("section", evidence(report), id="history", aria_label="The invalid history")
+            picture = _marking_the_same(report, told_register_operations(finding, record))
+            return tag("section", picture, id="history", aria_label="The invalid history")
     return ""
+
+
+def _marking_the_same(report: Report, told: Sequence[Operation]) -> str:
+    """Return the checker's picture, or one of the story's operations if the checker blames another answer."""
+    blamed = [(one.process, one.input, one.output) for one in timed(report.examined.verdict.refused, ())]
+    if not told or (told[-1].process, told[-1].input, told[-1].output) in blamed:
+        return evidence(report)
+    title = "The first wrong answer, and what it contradicts"
+    named = [one._replace(process=NamedProcess(one.process, client_name(one.process))) for one in told]
+    timeline = PictureTimeline(named, order={}, wrong=named[-1:])
+    legend = "Time runs to the right, not to scale. Red: fits into no order of the others."
+    return text("h2", title) + timeline.draw(title) + text("p", legend)

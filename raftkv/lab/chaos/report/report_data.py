@@ -24,6 +24,7 @@ from raftkv.lab.chaos.report.wording import (
     run_title,
     shown_violation,
     story_lines,
+    told_register_operations,
     warning_lines,
 )
 from raftkv.lab.checkers.etcd.lock import Hold, holds_of
@@ -178,7 +179,8 @@ def _finding(finding: Finding, record: Record) -> dict[str, Any]:
     """Return a check's row on the page, with its reason and evidence as one text without repeats."""
     verdict = finding.verdict
     texts = [verdict.reason, *(f"{name}: {text}" for name, text in anomaly_texts(finding, MAX_TEXT_CHARS))]
-    texts += [f"could not be linearized: {operation_text(one)}" for one in verdict.refused[:10]]
+    refused = told_register_operations(finding, record)[-1:] or verdict.refused[:10]
+    texts += [f"could not be linearized: {operation_text(one)}" for one in refused]
     text = "\n".join(dict.fromkeys(one for one in texts if one))
     return {
         "model": check_title(finding.model),

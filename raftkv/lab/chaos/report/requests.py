@@ -1,6 +1,6 @@
 """The requests behind a history's operations, and their words in a story."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from math import inf
 from typing import Any
 
@@ -15,7 +15,7 @@ from raftkv.lab.checkers.verdict import output_of
 from raftkv.lab.workloads.record import MAX_CLIENTS, client_name, operation_text
 
 LATE_REPLY_SECONDS = 0.2
-"""A write whose reply takes longer becomes two events, since faults may come in between."""
+"""A request whose reply takes longer becomes two events, even if the story has none in between."""
 
 
 def request_of(requests: Sequence[ClientOperation], operation: Operation) -> ClientOperation | None:
@@ -31,6 +31,11 @@ def end_of(request: ClientOperation) -> float:
     return request.returned or request.call
 
 
+def spans(request: ClientOperation, times: Iterable[float]) -> bool:
+    """Return whether a request was waiting for its reply at any of these times."""
+    return any(request.call <= time < end_of(request) for time in times)
+
+
 def key_name(key: Any) -> str:
     """Return the name of a transaction's key. A bare number would look like a value."""
     return show_name(key) if isinstance(key, str) else f"key {show(key)}"
@@ -42,12 +47,21 @@ class Words:
     def __init__(self, model: str, key: Any = None, cited: Cited | None = None) -> None:
         self._model, self._key, self._cited = model, key, cited or {}
 
-    def events(self, operation: Operation, request: ClientOperation | None) -> list[tuple[float, str]]:
-        """Return a request and its reply as one event or two, each a time and a clause."""
+    def events(
+        self, operation: Operation, request: ClientOperation | None, others: Iterable[float] = ()
+    ) -> list[tuple[float, str]]:
+        """Return a request and its reply as one event or two, each a time and a clause.
+
+        ``others`` are the times of the story's other events. A request that spans one is two events.
+        """
         if request is None:  # the run ended while it was in flight
             return [(operation.call, operation_text(operation))]
-        if end_of(request) - request.call <= LATE_REPLY_SECONDS:
+        if end_of(request) - request.call <= LATE_REPLY_SECONDS and not spans(request, others):
             return [(end_of(request), self.exchange(operation, request))]
+        return self.apart(operation, request)
+
+    def apart(self, operation: Operation, request: ClientOperation) -> list[tuple[float, str]]:
+        """Return a request and its reply as two events."""
         client = client_name(request.process)
         reply = f"{client} gets the answer to its {operation.name}: {self._answer(operation, request)}"
         return [(request.call, self._question(operation, request)), (end_of(request), reply)]
@@ -100,7 +114,8 @@ class Words:
 
 def _of_register(operation: Operation, request: ClientOperation) -> str:
     if request.outcome != "ok":
-        return request.error or "no reply"
+        error = request.error or "no reply"
+        return _without_result(operation, request) if operation.outcome is Outcome.FAIL else error
     if operation.name == "read":
         return "no such key" if operation.output is None else as_text(operation.output)
     return "it does not have that value" if operation.output is False else "ok"

@@ -3,20 +3,20 @@
 import json
 from collections.abc import Sequence
 from itertools import islice
-from typing import Any
 
 from raftkv.lab.chaos.checks.coverage import UNAVAILABLE_SECONDS
 from raftkv.lab.chaos.checks.verdict import timed
-from raftkv.lab.chaos.record import Record, Symptom
+from raftkv.lab.chaos.record import ClientOperation, Record, Symptom
 from raftkv.lab.chaos.report.contradiction import contradiction
-from raftkv.lab.chaos.report.requests import LATE_REPLY_SECONDS, Words, end_of, request_of
+from raftkv.lab.chaos.report.register_proof import first_wrong_answer, proof_against
+from raftkv.lab.chaos.report.requests import LATE_REPLY_SECONDS, Words, end_of, request_of, spans
 from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
 from raftkv.lab.checkers.formats.reader import parse_history
 from raftkv.lab.checkers.formats.records import parse_records
-from raftkv.lab.checkers.history import Operation, Outcome, returned
+from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.prefixes import PREFIX_MODELS, shortest_invalid_prefix
-from raftkv.lab.checkers.verdict import Validity, Verdict
+from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.workloads.record import client_name
 from raftkv.text.values import counted
 
@@ -42,7 +42,7 @@ def symptom_of(record: Record) -> Symptom | None:
     models = [model for model in invalid if model in PREFIX_MODELS and model in record.histories]
     found = [_first_wrong_answer(record, model, MAX_SEARCHED_EVENTS // len(models)) for model in models]
     if CasRegister.name in invalid:
-        found.append(_wrong_answer(record, invalid[CasRegister.name]))
+        found.append(_wrong_answer(record))
     if symptoms := [one for one in found if one]:
         return min(symptoms, key=lambda one: one.end)
     if record.stalled_kinds or not invalid.keys().isdisjoint(STALLS):
@@ -61,12 +61,36 @@ def _stall(record: Record) -> Symptom | None:
     if end - begin < UNAVAILABLE_SECONDS:
         return None
     later = counted(sum(one.call > begin for one in requests), kind or "request")
-    success = (
-        f"the last {kind or 'request'} succeeds: {client_name(last.process)} asks {last.node} to {last.words}"
-    )
-    return Symptom(
-        begin, end, [(begin, success), (end, f"the run gives up, after {later} in vain")], is_stall=True
-    )
+    client = client_name(last.process)
+    question, success = f"{client} asks {last.node} to {last.words}", f"the last {kind or 'request'} succeeds"
+    events = [(begin, f"{success}: {question}")]
+    if spans(last, _fault_times(record)):
+        events = [(last.call, question), (begin, f"{success}: {client} gets its answer")]
+    return Symptom(begin, end, [*events, (end, f"the run gives up, after {later} in vain")], is_stall=True)
+
+
+def _fault_times(record: Record) -> list[float]:
+    return [time for one in record.faults if one.targets for time in (one.begun, one.ended)]
+
+
+def _events(
+    record: Record, words: Words, told: Sequence[Operation], request: ClientOperation, remark: str = ""
+) -> list[tuple[float, str]]:
+    """Return the events of a story's operations. The last of them got the wrong answer to ``request``."""
+    *others, wrong = told
+    requests = [request_of(record.operations, one) for one in others]
+    faults = _fault_times(record)
+    times = [*faults, *(one.returned for one in (*requests, request) if one and one.returned is not None)]
+    events = [
+        event for one, own in zip(others, requests, strict=True) for event in words.events(one, own, times)
+    ]
+    end, text = end_of(request), words.exchange(wrong, request)
+    if spans(request, faults):
+        question, (_, text) = words.apart(wrong, request)
+        events.append(question)
+    elif end - request.call > LATE_REPLY_SECONDS:
+        remark += f" (asked at {request.call:.1f} s)"
+    return [*events, (end, f"wrong answer: {text}{remark}")]
 
 
 def _first_wrong_answer(record: Record, model: str, max_events: int) -> Symptom | None:
@@ -81,13 +105,11 @@ def _first_wrong_answer(record: Record, model: str, max_events: int) -> Symptom 
     if (request := request_of(record.operations, wrong)) is None:
         return None
     words = Words(model, records.keys[records.operations.index(prefix.last)], found.cited)
-    events = [event for one in others for event in words.events(one, request_of(record.operations, one))]
-    end, text = end_of(request), f"wrong answer: {words.exchange(wrong, request)}{found.remark}"
-    if end - request.call > LATE_REPLY_SECONDS:
-        text += f" (asked at {request.call:.1f} s)"
-    first_call = min(one.call for one in [wrong, *others])
+    told = (*others, wrong)
+    events = _events(record, words, told, request, found.remark)
+    first_call = min(one.call for one in told)
     begin = min(max(0.0, first_call - AFTERMATH_SECONDS), _with_broken_rule(record, first_call))
-    return Symptom(begin, end, [*events, (end, text)], model=model, operations=(*others, wrong))
+    return Symptom(begin, end_of(request), events, model=model, operations=told)
 
 
 def _with_broken_rule(record: Record, begin: float) -> float:
@@ -98,67 +120,28 @@ def _with_broken_rule(record: Record, begin: float) -> float:
     return begin
 
 
-def _wrong_answer(record: Record, verdict: Verdict) -> Symptom | None:
-    """Return the symptom of a violation on a register."""
-    named = [one for anomaly in verdict.anomalies for one in anomaly.operations] or verdict.refused
-    if not named:
-        return None
-    wrong = min(named, key=returned)
-    if (request := request_of(record.operations, wrong)) is None:
+def _wrong_answer(record: Record) -> Symptom | None:
+    """Return the symptom of a violation on a register, or None if a few requests cannot show it."""
+    operations = _register_history(record)
+    wrong = first_wrong_answer(operations)
+    if wrong is None or (request := request_of(record.operations, wrong)) is None:
         return None
     end = end_of(request)
-    history = [one for one in _history(record, wrong.key) if one.call < end and one.call != wrong.call]
-    contradicted = _contradicted(wrong, history)
+    history = [one for one in operations if one.key == wrong.key and one.call < end and one is not wrong]
+    if (proof := proof_against(wrong, history)) is None:
+        return None
+    told = (*proof.origins, *proof.contradicted, wrong)
+    events = _events(record, Words(CasRegister.name), told, request)
     # The write of the value that the wrong answer saw may be much older, and then it is only mentioned.
-    origin = _writes_of(_value_seen(wrong), history)[-1:]
-    told = dict.fromkeys([*origin, *contradicted])
-    words = Words(CasRegister.name)
-    events = [event for one in told for event in words.events(one, request_of(record.operations, one))]
-    begin = _with_broken_rule(record, min(one.call for one in [wrong, *(contradicted or origin)]))
-    return Symptom(begin, end, [*events, (end, f"wrong answer: {words.exchange(wrong, request)}")])
+    begin = _with_broken_rule(
+        record, min(one.call for one in [wrong, *(proof.contradicted or proof.origins)])
+    )
+    return Symptom(begin, end, events, model=CasRegister.name, operations=told)
 
 
-def _contradicted(wrong: Operation, history: Sequence[Operation]) -> list[Operation]:
-    """Return the last write that a wrong answer contradicts, and a read of it if it was unacknowledged."""
-    before = [one for one in history if one.outcome is Outcome.OK and returned(one) < wrong.call]
-    last = max((one for one in before if _contradicts(wrong, one)), key=returned, default=None)
-    if last is None:
-        return [one for one in history if _may_write(one)][-1:]
-    if last.name != "read":
-        return [last]
-    writes = [one for one in _writes_of(last.output, history) if one.call < returned(last)][-1:]
-    return writes if writes and writes[0] in before else [*writes, last]
-
-
-def _contradicts(wrong: Operation, earlier: Operation) -> bool:
-    """Return whether an answer is impossible with the value that an earlier operation read or wrote."""
-    if earlier.output is False:  # a refused cas does not tell the value
-        return False
-    value = earlier.output if earlier.name == "read" else earlier.input[-1]
-    is_same: bool = value == _value_seen(wrong)
-    return is_same if wrong.output is False else not is_same
-
-
-def _may_write(operation: Operation) -> bool:
-    return operation.name != "read" and operation.output is not False
-
-
-def _writes_of(value: Any, history: Sequence[Operation]) -> list[Operation]:
-    """Return the operations that try to write a value. Those that were refused count only if all were."""
-    writes = [one for one in history if one.name != "read" and one.input[-1] == value]
-    return [one for one in writes if _may_write(one) and one.outcome is not Outcome.FAIL] or writes
-
-
-def _value_seen(operation: Operation) -> Any:
-    """Return what a read has returned, or what a cas has expected."""
-    return operation.input[2] if operation.name == "cas" else operation.output
-
-
-def _history(record: Record, key: Any) -> list[Operation]:
-    """Return the operations on one register in the order of their calls, with times in seconds."""
+def _register_history(record: Record) -> list[Operation]:
+    """Return the operations on registers in the order of their calls, with times in seconds."""
     header, *lines = record.histories[CasRegister.name]
-    events = [
-        event for event in map(json.loads, lines) if event["process"] != NEMESIS and event["key"] == key
-    ]
+    events = [event for event in map(json.loads, lines) if event["process"] != NEMESIS]
     recorded = parse_history("\n".join([header, *map(json.dumps, events)]), CasRegister.name)
     return list(timed(recorded.operations, [event["time"] for event in events]))

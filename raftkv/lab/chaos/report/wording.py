@@ -10,6 +10,7 @@ from raftkv.lab.chaos.report.blind_spots import blind_spots
 from raftkv.lab.checkers.assumptions import describe_check
 from raftkv.lab.checkers.elle.levels import STRICT, describe_levels
 from raftkv.lab.checkers.history import Operation
+from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.prefixes import PREFIX_MODELS
 from raftkv.lab.checkers.registry import MODELS
 from raftkv.lab.checkers.verdict import Validity, smallest_first
@@ -79,9 +80,16 @@ def evidence_lines(finding: Finding, record: Record) -> Iterator[str]:
     verdict = finding.verdict
     if sentence := check_sentence(finding.model, record):
         yield f"the check: {sentence}"
-    for operation in verdict.refused[:MAX_REFUSED]:
+    wrong_answer = told_register_operations(finding, record)[-1:]
+    for operation in wrong_answer or verdict.refused[:MAX_REFUSED]:
         yield f"could not be placed: {operation_text(operation)[:MAX_FINDING_CHARS]}"
     yield from (f"{name}: {text}" for name, text in anomaly_texts(finding) if text != verdict.reason)
+
+
+def told_register_operations(finding: Finding, record: Record) -> tuple[Operation, ...]:
+    """Return the story's operations, with the wrong answer last, if this finding is theirs, on a register."""
+    symptom = record.symptom
+    return symptom.operations if symptom and symptom.model == finding.model == CasRegister.name else ()
 
 
 def anomaly_texts(finding: Finding, max_chars: int = MAX_FINDING_CHARS) -> Iterator[tuple[str, str]]:

@@ -16,7 +16,7 @@ from raftkv.lab.chaos.report.story import story
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import Finding
-from tests.lab.chaos.records import a_failed_record, a_record
+from tests.lab.chaos.records import a_record, a_stale_read_record, operations
 from tests.lab.chaos.systems.maelstrom.runs import page_data
 
 FAILED, UNKNOWN = Outcome.FAIL, Outcome.UNKNOWN
@@ -57,6 +57,13 @@ def check(tmp_path):
 def told(record):
     return [line.strip() for line in record.facts["story"] if not line.startswith("no fault")]
 
+
+OVERLAPPING = [
+    call(1, 1, "write", 5, until=1.1),
+    call(2, 1.02, "write", 6, until=1.2),
+    call(3, 2, "read", None, 5),
+    call(4, 3, "read", None, 6),
+]
 
 STORIES = {
     "set: lost": (
@@ -132,8 +139,46 @@ STORIES = {
         ],
         "1.0 s  c1 asks n1 to write 1 to x: ok",
         "2.0 s  c2 asks n2 to write 2 to x: ok",
-        "3.0 s  c4 asks n4 to read x: ok, x is 2",
         "4.0 s  wrong answer: c3 asks n3 to read x: ok, x is 1; it did not see the write of 2 to x",
+    ),
+    "rw-register: overlapping writes are read in both orders": (
+        [
+            txn(1, 1, ("w", "x", 1), until=1.1),
+            txn(2, 1.02, ("w", "x", 2), until=1.2),
+            txn(4, 3, ("r", "x", 1)),
+            txn(3, 4, ("r", "x", 2)),
+        ],
+        "1.0 s  c2 asks n2 to write 2 to x",
+        "1.1 s  c1 asks n1 to write 1 to x: ok",
+        "1.2 s  c2 gets the answer to its txn: ok",
+        "3.0 s  c4 asks n4 to read x: ok, x is 1",
+        "4.0 s  wrong answer: c3 asks n3 to read x: ok, x is 2; it did not see the write of 1 to x",
+    ),
+    "cas-register: overlapping writes are read in both orders": (
+        OVERLAPPING,
+        "1.0 s  c2 asks n2 to set key k to 6",
+        "1.1 s  c1 asks n1 to set key k to 5: ok",
+        "1.2 s  c2 gets the answer to its write: ok",
+        "2.0 s  c3 asks n3 to read key k: 5",
+        "3.0 s  wrong answer: c4 asks n4 to read key k: 6",
+    ),
+    "cas-register: only an early read shows that an open write is old": (
+        [
+            call(1, 1, "write", 5, UNKNOWN),
+            call(2, 2, "read", None, 5),
+            call(3, 3, "write", 6),
+            *(call(2, 4 + at / 10, "read", None, 6) for at in range(30)),
+            call(4, 9, "read", None, 5),
+        ],
+        "1.0 s  c1 asks n1 to set key k to 5: timeout",
+        "2.0 s  c2 asks n2 to read key k: 5",
+        "3.0 s  c3 asks n3 to set key k to 6: ok",
+        "9.0 s  wrong answer: c4 asks n4 to read key k: 5",
+    ),
+    "cas-register: a failed write is read": (
+        [call(1, 1, "write", 5, FAILED), call(2, 2, "read", None, 5)],
+        "1.0 s  c1 asks n1 to set key k to 5: failed: timeout",
+        "2.0 s  wrong answer: c2 asks n2 to read key k: 5",
     ),
     "rw-register: a failed write is read": (
         [txn(1, 1, ("w", "x", 1), outcome=FAILED), txn(2, 2, ("r", "x", 1))],
@@ -147,6 +192,41 @@ STORIES = {
 def test_the_story_has_the_first_wrong_answer_and_what_it_contradicts(name, check):
     calls, *lines = STORIES[name]
     assert told(check(name.split(":")[0], calls)) == lines
+
+
+def test_the_evidence_and_the_picture_blame_the_read_that_the_story_blames(check, tmp_path):
+    summary = "\n".join(verdict_lines(check("cas-register", OVERLAPPING), tmp_path))
+    assert "could not be placed: c4: read k -> 6" in summary and "placed: c3" not in summary
+    picture = (tmp_path / "report.html").read_text().partition('<section id="history"')[2]
+    assert "The first wrong answer" in picture and "fits nowhere" not in picture
+
+
+def test_a_register_whose_answers_are_linearizable_gets_no_story():
+    record = a_record()  # only the change log shows that an acknowledged write was never made
+    lost = Anomaly("durability", "never written", (operations()[10],))
+    record.findings = [Finding("cas-register", Verdict(Validity.INVALID, 1, anomalies=(lost,)), 41)]
+    assert story(record) == []
+
+
+@pytest.mark.parametrize("group", ["kill", "pause", "partition"])
+@pytest.mark.parametrize("asked", ["add 7", "read set k"])
+def test_a_request_that_was_sent_before_a_fault_stands_before_it(asked, group, check):
+    calls = [call(1, 1, "add", 7, until=1.1), call(2, 3, "read", None, [], until=3.1)]
+    fault = KILL._replace(group=group, detail="n1 | n2", begun=1.05 if asked == "add 7" else 3.05, ended=9)
+    lines = told(check("set", calls, [fault]))
+    question = next(at for at, line in enumerate(lines) if asked in line)
+    assert "n1 is" in lines[question + 1] and "gets the answer" in lines[question + 2]
+
+
+def test_the_last_success_of_a_stall_is_asked_before_the_fault_that_it_outlasts():
+    record = a_record()
+    record.operations = [
+        one.for_report("set") for one in (call(1, 1.4, "add", 7, until=1.6), call(1, 9, "add", 8, FAILED))
+    ]
+    record.faults, record.samples = [KILL._replace(ended=20)], []
+    record.findings = [Finding("progress", Verdict(Validity.INVALID, 1), 2)]
+    asked, killed, answered, _end = story(record)
+    assert "c1 asks n1" in asked and "killed" in killed and "succeeds: c1 gets its answer" in answered
 
 
 def test_a_bank_tells_the_transfers_since_the_last_right_read(check):
@@ -221,7 +301,7 @@ def test_the_story_opens_the_summary_and_the_report(check, tmp_path):
 
 @pytest.mark.parametrize(("delay", "words"), [(0, "read key r1"), (-1.5, "read set k")])
 def test_of_several_models_the_earliest_wrong_answer_is_told(delay, words):
-    record = a_failed_record()  # its register is wrong at 1.15 s
+    record = a_stale_read_record()  # its register is wrong at 1.15 s
     calls = [call(7, 1.6 + delay, "add", 7), call(8, 2 + delay, "read", None, [])]
     record.operations += [one.for_report("set") for one in calls]
     record.histories = {**record.histories, "set": history_lines(calls, {"model": "set"})}

@@ -24,7 +24,7 @@ from raftkv.lab.checkers.history import HistoryError, Outcome
 from raftkv.lab.invariants.rules import RuleViolated, Violation, one_vote_a_term
 from raftkv.lab.member import CoreHooks
 from tests.lab.chaos.nemesis.virtual_nodes import virtual_run
-from tests.lab.chaos.records import a_failed_record, a_record
+from tests.lab.chaos.records import a_failed_record, a_record, a_stale_read_record
 from tests.lab.chaos.systems.maelstrom.runs import page_data
 
 pytestmark = pytest.mark.slow
@@ -112,8 +112,7 @@ def test_a_stall_is_told_and_drawn_from_its_last_success(run, tmp_path):
 
 
 def test_a_long_story_counts_what_it_leaves_out_and_keeps_a_restart():
-    record = a_failed_record("n1")  # the write is at 1.0 s
-    wrong = record.findings[0].verdict.refused[0]
+    record = a_stale_read_record("n1")  # the write is at 1.0 s
     record.operations[11] = record.operations[11]._replace(returned=40.0)
     kill = record.faults[0]._replace(begun=15.3, ended=15.35)
     cut = kill._replace(kind="partition-step", group="partition", detail="n1 | n2, n3")
@@ -123,7 +122,7 @@ def test_a_long_story_counts_what_it_leaves_out_and_keeps_a_restart():
     assert len(told) <= 13
     assert text.count("is cut off") + sum(map(int, re.findall(r"(\d+) cut", text))) == 30
     assert "n1 is killed; n1 is restarted" in text
-    assert told[-1].endswith(f'to read key r1: "{wrong.output}"')
+    assert told[-1].endswith('wrong answer: c3 gets the answer to its read: "8"')
 
 
 def test_a_keys_only_write_is_listed_even_without_a_reply():
