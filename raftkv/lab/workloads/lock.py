@@ -27,7 +27,14 @@ from raftkv.lab.workloads.messages import (
     txn,
 )
 from raftkv.lab.workloads.port import ChangeHistory, Finding, OperationWords, Port, left_nothing
-from raftkv.lab.workloads.record import BaseWorkload, LeaseHolder, seconds_in, unknown_operation, weighted
+from raftkv.lab.workloads.record import (
+    BaseWorkload,
+    LeaseHolder,
+    read_first,
+    seconds_in,
+    unknown_operation,
+    weighted,
+)
 from raftkv.schema.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 from raftkv.schema.lock import LockRequest, LockResponse, UnlockRequest
 
@@ -91,7 +98,7 @@ class LockClient(LeaseHolder):
         held, key = self._held, f"{self._name}-data"
         if held is None:
             return Outcome.FAIL
-        kv = found_in(await port.call(get(key)), key)
+        kv = found_in(await read_first(port, get(key)), key)
         seen = 0 if kv is None else kv.mod_revision
         await port.sleep(seconds)
         fence = [created_at(held.key, held.token)] if self._name == FENCED else []

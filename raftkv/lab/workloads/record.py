@@ -149,13 +149,13 @@ class LeaseHolder(Recorder):
         self._leases: list[int] = []
 
     async def grant(self, ttl: int, port: Port) -> int:
-        """Return a new lease."""
-        lease = expect_type(LeaseGrantResponse, await port.call(LeaseGrantRequest(TTL=ttl))).ID
+        """Return a new lease. Without one, the client has definitely not joined the queue."""
+        lease = expect_type(LeaseGrantResponse, await read_first(port, LeaseGrantRequest(TTL=ttl))).ID
         self._leases.append(lease)
         return lease
 
     async def revoke(self, port: Port) -> Outcome:
-        """Revoke this client's leases. Return the outcome of a failure, which leaves some for the next call.
+        """Revoke this client's leases. If a request fails, so has this, and the next call revokes the rest.
 
         A failed request may have left a key in the queue. Waiting for its expiry is not enough: each new
         leader renews all leases, so under frequent faults the key would block every client.
@@ -165,13 +165,13 @@ class LeaseHolder(Recorder):
                 await port.call(LeaseRevokeRequest(ID=self._leases[-1]))
             except RaftKvError as error:
                 if not no_lease(error):
-                    return outcome_of(error)
+                    return Outcome.FAIL
             self._leases.pop()
         return Outcome.OK
 
 
 async def read_first(port: Port, message: Any) -> Any:
-    """Send the read that precedes an operation's write. If it fails, the operation definitely has too."""
+    """Send the request that prepares an operation's write. If it fails, the operation definitely has too."""
     try:
         return await port.call(message)
     except RaftKvError as error:

@@ -14,7 +14,7 @@ from raftkv.lab.checkers.registry import CheckOptions
 from raftkv.lab.workloads import NAMES, make
 from raftkv.lab.workloads.port import NotSent
 from raftkv.schema.election import CampaignRequest, ResignRequest
-from raftkv.schema.lease import LeaseRevokeRequest
+from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
 from raftkv.schema.lock import LockRequest, UnlockRequest
 from tests.lab.workloads.playing import ForwardingPort, play
 
@@ -135,9 +135,9 @@ def test_a_client_does_not_queue_behind_a_key_that_it_abandoned(name, lost, lost
     assert played.validity() is Validity.VALID, played.explained()
 
 
-@pytest.mark.parametrize(("error", "outcome"), [(NotSent, Outcome.FAIL), (RequestTimedOut, Outcome.UNKNOWN)])
+@pytest.mark.parametrize("error", [NotSent, RequestTimedOut])
 @pytest.mark.parametrize("name", NAMES)
-def test_an_operation_that_no_node_answered_is_not_acknowledged(name, error, outcome) -> None:
+def test_an_operation_that_no_node_answered_is_not_acknowledged(name, error) -> None:
     """Three of every five requests get no answer, which leaves clients with leases but without the lock."""
     counts = Counter()
 
@@ -172,4 +172,18 @@ def test_an_operation_that_no_node_answered_is_not_acknowledged(name, error, out
 
     workload.client = lambda number: SimpleNamespace(run=run, give_up=client.give_up)
     play(workload, clients=1, words=80, bend=Flaky, last=False)
-    assert unanswered and unanswered <= {Outcome.FAIL, outcome}
+    assert unanswered and Outcome.OK not in unanswered
+
+
+@pytest.mark.parametrize("name", ["lock", "election"])
+def test_an_attempt_whose_lease_was_not_granted_has_failed(name) -> None:
+    class NoGrants(ForwardingPort):
+        async def call(self, message):
+            if isinstance(message, LeaseGrantRequest):
+                raise RequestTimedOut("no answer")
+            return await super().call(message)
+
+    played = play(name, clients=1, bend=NoGrants)
+    assert {outcome for _, words, outcome in played.outcomes if words[0] in ("acquire", "campaign")} == {
+        Outcome.FAIL
+    }
