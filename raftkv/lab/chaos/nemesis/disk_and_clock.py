@@ -2,7 +2,7 @@
 
 import asyncio
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from random import Random
 from typing import Any
@@ -54,7 +54,7 @@ class EndpointFault(ABC):
         self._counters: dict[str, dict[str, float]] = {}
         self._effects = dict.fromkeys(EFFECTS, 0.0)
         spec, detail = self.generate(random)
-        for name in await self._choose(system, random):
+        for name in self._still_members(await self._choose(system, random)):
             if not self._counters:  # the fault begins with the first node that accepts it
                 self.struck_at = system.clock()
             try:
@@ -76,7 +76,11 @@ class EndpointFault(ABC):
 
     def _remaining_targets(self) -> Iterator[str]:
         """Yield the targets that no other fault has removed from the cluster."""
-        return (name for name in self._counters if name in self._system.by_name)
+        return self._still_members(self._counters)
+
+    def _still_members(self, names: Iterable[str]) -> Iterator[str]:
+        """Yield each node that is a member when its turn comes. A removal may finish during any request."""
+        return (name for name in names if name in self._system.by_name)
 
     async def _poll(self) -> None:
         """Poll the effects periodically, because a node that is killed loses its counters."""
@@ -124,7 +128,7 @@ class FullDisk(EndpointFault):
         return effects
 
     async def _take_snapshots(self, names: Sequence[str]) -> None:
-        for name in names:
+        for name in self._still_members(names):
             with suppress(*_REQUEST_ERRORS):
                 await self._system.fault_client(name).snapshot()
 
