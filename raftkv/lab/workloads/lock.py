@@ -46,8 +46,11 @@ FENCED, UNFENCED = "lock", "unfenced"
 UNSEEN = 0
 """Placeholder token for a lock key that was gone, or could not be read, after the acquire."""
 
-LONG_PAUSE_SHARE = 0.1
-"""The share of updates in which the holder may pause for long."""
+HOLD_OPERATIONS, LONG_HOLD_OPERATIONS = 5, 15
+"""The most operations after an acquire, without and with ``has_long_holds``."""
+
+LONG_PAUSE_SHARE, LONG_HOLD_PAUSE_SHARE = 0.1, 0.03
+"""The share of updates in which the holder may pause for long. Both give about as many pauses to a hold."""
 
 
 class Held(NamedTuple):
@@ -66,6 +69,11 @@ class LockClient(LeaseHolder):
         self._name = name
         self._lock = name.encode()
         self._held: Held | None = None
+
+    @property
+    def holds_lock(self) -> bool:
+        """Whether this client believes that it holds the lock."""
+        return self._held is not None
 
     async def perform(self, words: OperationWords, port: Port) -> Hashable:
         match words:
@@ -162,6 +170,8 @@ class LockWorkload(BaseWorkload[LockClient]):
         super().__init__(clients, lambda number: LockClient(number, name))
         self.name = name
         self._max_pause_seconds = max_pause_seconds
+        self.has_long_holds = False
+        """If set, a holder does more, and a client without the lock moves on. Draw each operation in turn."""
         self._generated = 0
         self._operations_left: dict[int, int] = {}
         """Client -> the operations that remain after its acquire, before it acquires again."""
@@ -177,15 +187,20 @@ class LockWorkload(BaseWorkload[LockClient]):
         """Generate an operation. A client acquires, updates a few times, then releases or abandons."""
         self._generated += 1
         left = self._operations_left.get(number, 0)
+        if self.has_long_holds and not any(one.number == number and one.holds_lock for one in self.sessions):
+            left = min(left, 1)
         if left == 0:
-            self._operations_left[number] = random.randint(1, 5)
+            most = LONG_HOLD_OPERATIONS if self.has_long_holds else HOLD_OPERATIONS
+            self._operations_left[number] = random.randint(1, most)
             return ("acquire", str(random.randint(1, MAX_TTL_SECONDS)))
         self._operations_left[number] = left - 1
         if left == 1:  # the last one
             return (weighted(random, {"release": 80, "keep": 20}),)
         if weighted(random, {"keep": 20, "update": 80}) == "keep":
             return ("keep",)
-        may_pause_long = random.random() < LONG_PAUSE_SHARE
+        may_pause_long = random.random() < (
+            LONG_HOLD_PAUSE_SHARE if self.has_long_holds else LONG_PAUSE_SHARE
+        )
         max_seconds = self._max_pause_seconds if may_pause_long else 0.01
         pause = round(random.uniform(0.0, max_seconds), 3)
         return ("update", f"c{number}.{self._generated}", f"{pause:g}")

@@ -12,6 +12,7 @@ from raftkv.lab.checkers import MODELS, Validity, check_list_append
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.registry import CheckOptions
 from raftkv.lab.workloads import NAMES, make
+from raftkv.lab.workloads.lock import LockWorkload
 from raftkv.lab.workloads.port import NotSent
 from raftkv.schema.election import CampaignRequest, ResignRequest
 from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
@@ -187,3 +188,15 @@ def test_an_attempt_whose_lease_was_not_granted_has_failed(name) -> None:
     assert {outcome for _, words, outcome in played.outcomes if words[0] in ("acquire", "campaign")} == {
         Outcome.FAIL
     }
+
+
+def test_with_long_holds_a_holder_updates_more_and_a_client_without_the_lock_moves_on() -> None:
+    def updates_per_hold(has_long_holds, holds_lock):
+        workload, random = LockWorkload(1), Random(1)
+        workload.has_long_holds = has_long_holds
+        workload.sessions.append(SimpleNamespace(number=0, holds_lock=holds_lock))
+        verbs = Counter(workload.draw(random, 0)[0] for _ in range(2000))
+        return verbs["update"] / verbs["acquire"]
+
+    assert updates_per_hold(True, True) > 3 * updates_per_hold(False, True)
+    assert updates_per_hold(True, False) == 0

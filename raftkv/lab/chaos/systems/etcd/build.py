@@ -21,6 +21,7 @@ from raftkv.lab.cores.loader import core_named
 from raftkv.lab.user_classes import absolute
 from raftkv.lab.workloads import make
 from raftkv.lab.workloads.append import AppendWorkload
+from raftkv.lab.workloads.lock import FENCED, LockWorkload
 from raftkv.raft import Part
 
 SYSTEMS = ("raftkv", "etcd", "external")
@@ -59,6 +60,8 @@ def components(system: EtcdSystem, options: RunOptions) -> Components:
     replicas = Replicas(system)
     if isinstance(workload, AppendWorkload):
         workload.consistency = options.consistency or workload.consistency
+    if isinstance(workload, LockWorkload) and workload.name == FENCED:
+        workload.has_long_holds = True  # its answers must outweigh the waiting acquires that kills cut off
     if isinstance(system, Cluster):
         system.safe_revision = replicas.seen  # compact only what is in the change log
     traffic = Traffic(system.clock, options.seconds, options.rate)
