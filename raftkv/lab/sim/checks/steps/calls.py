@@ -150,6 +150,7 @@ class CallErrorCheck(StepCheck):
         self._long_leaderless_at = -inf  # when the member was last leaderless for too long
         self._crowded_at = -inf  # when the member last had more streams than it allows
         self._began_outside = self.node.member_id not in self.node.status().configuration.members
+        self._committed_at_start = self.committed.end
         self._has_had_leader = False
         self._early: set[ClientStream] = set()  # the open calls that arrived before the member had caught up
         self._just_closed: list[int] = [0] * SLACK_TICKS  # streams by tick; the member may still count them
@@ -193,14 +194,10 @@ class CallErrorCheck(StepCheck):
             self._check_has_joined(stream)
 
     def _check_has_joined(self, stream: ClientStream) -> None:
-        """Fail if a new member answers from its store although it has not even applied its own addition."""
-        member, applied = self.node.member_id, self.node.applier.applied.configuration
-        # A second voter can catch up before its addition is committed, because that needs its own vote.
-        if (
-            self._began_outside
-            and member not in (*applied.members, *applied.removed)
-            and len(applied.voters) != 1
-        ):
+        """Fail if a new member answers from a store that lacks what was committed before its start."""
+        applied = self.node.applier.applied
+        is_added = self.node.member_id in (*applied.configuration.members, *applied.configuration.removed)
+        if self._began_outside and not is_added and applied.index < self._committed_at_start:
             self.fail(
                 STATUS, "answered from its store before it had joined the cluster", **stream.call.facts()
             )
