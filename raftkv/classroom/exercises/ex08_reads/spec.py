@@ -127,10 +127,11 @@ def confirm(code: Any, state: State) -> dict[str, Any]:
 
 
 def judge_confirmed(state: State, seen: Seen) -> None:
-    """Require a majority of the voters. Exactly half is safe too, because it overlaps every majority.
+    """Require a majority of the voters. With exactly half, either result passes where that is safe.
 
-    A server confirms if it has answered the awaited heartbeat round or a later one. With exactly half, either
-    result passes. ``claim`` names the property to report if the result is wrong.
+    A server confirms if it has answered the awaited heartbeat round or a later one. Half of the voters
+    overlap every majority of them, but while a change is uncommitted, the previous voters can elect a leader
+    too. ``claim`` names the property to report if the result is wrong.
     """
     rounds = {state.node: state.facts[ROUND], **state.facts[ANSWERED]}
     confirming = {member for member, number in rounds.items() if number >= AWAITED_ROUND}
@@ -153,6 +154,10 @@ def judge_confirmed(state: State, seen: Seen) -> None:
         else:
             claim = "majority_answers"
         seen.returns(claim, False)
+    elif state.configurations[-1][0] > state.commit:
+        previous_voters = set(state.configurations[-2][1].voters)
+        if 2 * len(previous_voters - confirming) > len(previous_voters):
+            seen.returns("deposed_leader", False)
 
 
 SPECS = (

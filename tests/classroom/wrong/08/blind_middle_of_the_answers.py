@@ -1,4 +1,5 @@
-"""Half of an even number is enough for reads: it shares a member with each majority that elects."""
+# breaks deposed_leader
+"""Half of an even number confirms a read, although the previous voters may have elected another leader."""
 
 from raftkv.classroom.exercises.ex08_reads import AccountWithoutRetries, RaftWithoutReads, Round
 
