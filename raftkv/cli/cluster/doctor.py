@@ -91,7 +91,7 @@ def examine(root: Path, clients: Clients) -> Iterator[Finding]:
     status = ClusterStatus(cluster, with_connectivity=True)
     yield from _processes(cluster, status)
     stopped, listed = cluster.stopped_members(), cluster.member_list()
-    explained = [member for member in stopped if cluster.layout.start_failure(member)]
+    explained = [member for member in stopped if cluster.layout.has_failed(member)]
     if stopped or not all(one.name for one in listed):
         from raftkv.lab.cluster.diagnosis import Diagnosis  # imports much of the server
 
@@ -178,8 +178,8 @@ def _absent_members(diagnosis: "Diagnosis", stopped: Sequence[MemberPlace]) -> I
             cure = recovery.for_stopped_member(diagnosis, member)
         problems_by_cure.setdefault(cure, []).append(problem)
     for one in diagnosis.unstarted:
-        problem = f"the member at {one.peer_url} was added but never started"
-        problem += "" if one.is_learner else ", and yet it counts as a voter"
+        problem = f"the member at {one.peer_url} was added but never started, or cannot be reached"
+        problem += "" if one.is_learner else "; it counts as a voter"
         problems_by_cure.setdefault(recovery.for_unstarted_member(diagnosis, one), []).append(problem)
     for cure, problems in problems_by_cure.items():
         yield Finding("; ".join(problems), cure)
@@ -236,13 +236,17 @@ def _alarms(cluster: LocalCluster, status: ClusterStatus) -> Iterator[Finding]:
         yield Finding(text, unchecked="the alarms")
         return
     steps = [f"compaction --physical {revision}", "defrag --cluster", "alarm disarm"]
+    comparing = ["endpoint hashkv --cluster"]
     if alarms and needs_login([leader]):
-        steps = advice.with_login(steps)
+        steps, comparing = advice.with_login(steps), advice.with_login(comparing)
     for member, alarm in alarms:
         if alarm == "NOSPACE":
             cure = f"discard the history, unless you just did, and disarm it: {advice.commands(steps)}"
         else:
-            cure = f"replace the member whose data differs: {command_hint('endpoint hashkv --cluster')}"
+            cure = (
+                f"compare the members' data: {advice.commands(comparing)}\n"
+                f"replace any member whose hash differs, and then disarm it: {advice.commands(steps[-1:])}"
+            )
         yield Finding(f"alarm {alarm} on {names.get(member, f'{member:x}')} blocks writes", cure)
 
 

@@ -759,9 +759,8 @@ class LocalCluster:
             self.layout.answered_file(member).touch()
         names = {member.name for member in started}
         if not names <= self.layout.have_run:
-            saved = layouts.load(
-                self.layout.root
-            )  # another command may have changed it before this one's turn
+            # Another command may have changed the layout before this one got the cluster's lock.
+            saved = layouts.load(self.layout.root)
             self._save(saved._replace(have_run=saved.have_run | names))
 
     def _restore_partitions(self, started: Sequence[MemberPlace], seconds: float) -> bool:

@@ -7,7 +7,7 @@ server, so import it only when a member is not running.
 import asyncio
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from typing import NamedTuple
 
 from raftkv.errors import DataDirMismatch, RaftKvError
@@ -17,7 +17,7 @@ from raftkv.lab.cluster.serving import serving_pid
 from raftkv.lab.cluster.status import ListedMember
 from raftkv.server.datadir.etcd_files import EtcdFiles
 from raftkv.server.datadir.layout import DataDir, has_segments
-from raftkv.server.datadir.records import ExclusionRecord, read_record
+from raftkv.server.datadir.records import ExclusionRecord, IdentityRecord, read_record
 from raftkv.server.datadir.stored import read_member, replay_log
 from raftkv.server.datadir.survey import State, survey
 from raftkv.server.state.membership import MemberInfo
@@ -34,6 +34,12 @@ class Survivor(NamedTuple):
     was_removed: bool = False
 
 
+class _DataOfAnotherMember(DataDirMismatch):
+    def __init__(self, owner: MemberPlace) -> None:
+        super().__init__(f"it belongs to {owner.name}")
+        self.owner = owner
+
+
 class Diagnosis:
     """The state of a cluster's members, from their data and from the member list.
 
@@ -47,6 +53,9 @@ class Diagnosis:
         self.running = [member for member in layout.members if serving_pid(layout, member)]
         self.unreadable: dict[MemberPlace, str] = {}
         self._survivors: dict[MemberPlace, Survivor | None] = {}
+        self._owners: dict[
+            MemberPlace, MemberPlace
+        ] = {}  # of the directories that hold another member's data
         self.listed = listed
         if not listed and (newest := self.newest()):
             self.listed = newest.listed
@@ -56,12 +65,25 @@ class Diagnosis:
     @property
     def has_majority(self) -> bool:
         """Whether a majority of the voters is running or can start."""
-        able = {member.peer_url for member in self.layout.members if member not in self.causes}
-        # A member that has run at an address of its own is its user's to start.
-        able |= {one.peer_url for one in self._at_other_addresses() if one.name}
-        voters = [one.peer_url for one in self.listed if not one.is_learner]
-        voters = voters or [member.peer_url for member in self.layout.members]
-        return len(able.intersection(voters)) > len(voters) // 2
+        able = [member for member in self.layout.members if member not in self.causes]
+        return self._are_majority(able) and not self.rival_clusters
+
+    @property
+    def misplaced(self) -> dict[MemberPlace, MemberPlace]:
+        """The members whose directories hold data that its owner lacks, each with that owner."""
+        return {holder: owner for holder, owner in self._owners.items() if owner in self.causes}
+
+    @property
+    def rival_clusters(self) -> list[list[MemberPlace]]:
+        """The members that can start, by cluster, if their data is of several and none has a majority."""
+        clusters: dict[str, list[MemberPlace]] = {}
+        for member in self.layout.members:
+            with suppress(RaftKvError):
+                record = read_record(IdentityRecord, DataDir(str(self.layout.data(member))).identity)
+                if record is not None and member not in self.causes:
+                    clusters.setdefault(record.cluster_id, []).append(member)
+        is_undecided = len(clusters) > 1 and not any(map(self._are_majority, clusters.values()))
+        return list(clusters.values()) if is_undecided else []
 
     @property
     def unstarted(self) -> list[ListedMember]:
@@ -80,6 +102,14 @@ class Diagnosis:
         """
         readable = filter(None, map(self._survivor, self.layout.members))
         return max(readable, key=lambda one: (one.last_entry, not one.was_removed), default=None)
+
+    def _are_majority(self, members: Sequence[MemberPlace]) -> bool:
+        able = {member.peer_url for member in members}
+        # A member that has run at an address of its own is its user's to start.
+        able |= {one.peer_url for one in self._at_other_addresses() if one.name}
+        voters = [one.peer_url for one in self.listed if not one.is_learner]
+        voters = voters or [member.peer_url for member in self.layout.members]
+        return len(able.intersection(voters)) > len(voters) // 2
 
     def _at_other_addresses(self) -> list[ListedMember]:
         own_urls = {member.peer_url for member in self.layout.members}
@@ -113,6 +143,8 @@ class Diagnosis:
                     self._survivors[member] = pool.submit(asyncio.run, _read(self.layout, member)).result()
             except (RaftKvError, OSError) as error:
                 self._survivors[member], self.unreadable[member] = None, first_sentence(str(error))
+                if isinstance(error, _DataOfAnotherMember):
+                    self._owners[member] = error.owner
         return self._survivors.get(member)
 
 
@@ -140,7 +172,7 @@ async def _read(layout: Layout, member: MemberPlace) -> Survivor | None:
     own_url = next((one.peer_url for one in listed if one.member_id == stored.log.metadata.member_id), "")
     for other in layout.members:
         if other != member and other.peer_url == own_url:
-            raise DataDirMismatch(f"it is a copy of the data of {other.name}")
+            raise _DataOfAnotherMember(other)
     return Survivor(member, (last.term, last.index), machine.auth.enabled, listed, was_removed=is_excluded)
 
 

@@ -61,6 +61,8 @@ def for_stopped_member(diagnosis: Diagnosis, member: MemberPlace) -> str:
     layout = diagnosis.layout
     if not any(map(layout.has_data, layout.members)) and layout.has_lost_data(member):
         return f"restore a backup for each member first, or else {command_hint('up')} starts an empty cluster"
+    if cure := _for_mixed_up_data(diagnosis):
+        return cure
     if member in diagnosis.causes and diagnosis.is_awaited(member):
         # In a stopped cluster, one line of commands must serve all members, so it replaces this one too.
         is_on_its_own = bool(diagnosis.running) or len(diagnosis.causes) == 1
@@ -81,11 +83,30 @@ def for_stopped_member(diagnosis: Diagnosis, member: MemberPlace) -> str:
 
 def for_unstarted_member(diagnosis: Diagnosis, member: ListedMember) -> str:
     """Return what to do about a member that was added at an address of its own, and has never run."""
+    starting = (
+        "start it with the settings that `member add` printed; if it is running, the other members' logs say "
+        "why they cannot reach it"
+    )
     if not diagnosis.has_majority:
-        return f"start it with the settings that `member add` printed\n{_for_lost_majority(diagnosis)}"
+        return f"{starting}\nwithout it, {_for_lost_majority(diagnosis)}"
     removal = _with_login_if_needed(diagnosis, [f"member remove {member.member_id:x}"])
     steps = [*_starting(diagnosis, without=list(diagnosis.causes)), *removal]
-    return f"start it with the settings that `member add` printed, or remove it: {commands(steps)}"
+    return f"{starting}\nor remove it: {commands(steps)}"
+
+
+def _for_mixed_up_data(diagnosis: Diagnosis) -> str:
+    """Return which data directories to move, or "". Replacing a member instead would delete intact data."""
+    data = diagnosis.layout.data
+    if misplaced := diagnosis.misplaced:
+        moves = [f"  {data(holder)} to {data(owner)}" for holder, owner in misplaced.items()]
+        return "\n".join(["move each member's data back, and then start the cluster again:", *moves])
+    if clusters := diagnosis.rival_clusters:
+        return (
+            f"the members have the data of different clusters: {' and '.join(map(names_of, clusters))}\n"
+            f"stop them, and move the data directories that belong to another cluster out of "
+            f"{diagnosis.layout.root}; then see: {command_hint('doctor')}"
+        )
+    return ""
 
 
 def _for_added_member(diagnosis: Diagnosis, member: MemberPlace) -> str:

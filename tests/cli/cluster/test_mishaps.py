@@ -18,7 +18,7 @@ from raftkv.lab.cluster.errors import DataLost
 from raftkv.lab.cluster.layout import MARKER, load, save
 from raftkv.lab.cluster.processes import wait_until
 from raftkv.server.config import Config
-from tests.cli.command import SECONDS, Here, must
+from tests.cli.command import SECONDS, Here, must, ports_text
 from tests.operator import etcdutl
 
 pytestmark = pytest.mark.e2e
@@ -228,6 +228,40 @@ def test_a_member_of_another_cluster_is_replaced_only_after_a_warning(command, t
     assert_whole(command, 3, {"colour": "red"})
 
 
+def test_swapped_data_is_moved_back_and_not_deleted(command):
+    start(command)
+    must(command, "down")
+    first, second, aside = command.root / "n1/data", command.root / "n2/data", command.directory / "aside"
+
+    def swap():
+        for source, target in ((first, aside), (second, first), (aside, second)):
+            source.rename(target)
+
+    swap()
+    for said in (command("up").stderr, command("doctor").stdout):
+        assert f"{first} to {second}\n" in said
+        assert not printed_commands(said)
+    swap()
+    follow(command, command("doctor"))
+    assert_whole(command, 3, {"colour": "red"})
+
+
+def test_members_of_different_clusters_are_no_majority(command):
+    start(command)
+    ports = ports_text(load(command.root).ports)
+    for line in ("down", f"up --data other --ports {ports}", "down --data other"):
+        must(command, *line.split())
+    for name in ("n1", "n2"):
+        shutil.rmtree(command.root / name / "data")
+    (command.directory / "other/n1/data").rename(command.root / "n1/data")
+    for said in (command("up").stderr, command("doctor").stdout):
+        assert "different clusters: n1 and n3" in said
+        assert not printed_commands(said)
+    shutil.rmtree(command.root / "n1/data")
+    follow(command, command("doctor"))
+    assert_whole(command, 3, {"colour": "red"})
+
+
 def config_of(layout, name):
     flags = {
         "name": name,
@@ -341,8 +375,5 @@ def test_a_cluster_with_an_alarm_starts_so_that_it_can_be_cleared(command, alarm
     cluster.clients.of(cluster.layout.members).write("/v3/maintenance/alarm", body)
     for line in ("down", "up", "restart n1"):
         must(command, *line.split())
-    if alarm == "NOSPACE":
-        follow(command, command("doctor", "--user", "root:r"))
-    else:
-        must(command, "alarm", "disarm", **login)
+    follow(command, command("doctor", *(("--user", "root:r") if has_users else ())))
     must(command, "put", "colour", "blue", **login)
