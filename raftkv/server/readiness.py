@@ -78,7 +78,7 @@ def _awaited(node: Node) -> str:
         return "the cluster's latest entries to be committed, applied and stored here"
     voters = node.status().configuration.voters
     if not voters:
-        return "the leader to contact it"
+        return f"the leader to contact it at {','.join(node.config.initial_advertise_peer_urls)}"
     reached = sum(voter == node.member_id or node.connected_for(voter) is not None for voter in voters)
     if 2 * reached > len(voters):
         return "the election of a leader"

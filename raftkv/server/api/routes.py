@@ -10,7 +10,7 @@ from contextlib import aclosing, nullcontext
 from functools import partial
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
-from raftkv.errors import InvalidAuthToken, LoginRequired, NodeStopped, NoLeader, RaftKvError
+from raftkv.errors import InvalidAuthToken, LoginRequired, NodeStopped, NoLeader, NotCaughtUp, RaftKvError
 from raftkv.schema.kv import (
     DeleteRangeRequest,
     DeleteRangeResponse,
@@ -184,16 +184,18 @@ class Routes:
         """Serve a call on a member that is joining, and so does not even know the users yet.
 
         Clients repeat a serializable read at another member, so that is refused. etcd's clients never repeat
-        a write or a txn, so the other calls wait.
+        a write or a txn, so the other calls wait, unless the member has long been without a leader.
         """
         check_learner(self._node, message)
         check_caught_up(self._node, message)
         if options.needs_leader and not self._node.has_leader:
             raise NoLeader
         check_deadline(options.seconds)
-        options = await asyncio.create_task(
-            self._catch_up(options)
-        )  # a batched call has no task for a timeout
+        try:  # a batched call has no task for a timeout
+            waited = await asyncio.create_task(self._catch_up(options._replace(needs_leader=True)))
+        except NoLeader:
+            raise NotCaughtUp from None
+        options = options._replace(seconds=waited.seconds)
         return await self._begin(route, message, options)
 
     async def _answer_user(self, route: Route[R], message: R, options: CallOptions) -> object:

@@ -144,7 +144,8 @@ class Node:
         self.tokens = tokens or SimpleTokens(self.machine, config.auth_token_ttl, loop.time, last_index)
         self._wake = asyncio.Event()
         self._stopping = False
-        self.is_joining = self.member_id not in core.status().configuration.members
+        configuration = core.status().configuration
+        self.is_joining = self.member_id not in (*configuration.members, *configuration.removed)
         """Whether this member started without its own addition in its log, and has yet to catch up.
 
         Until then its store is empty, or in a state from before it became a member.

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from raftkv.errors import NotCaughtUp, RequestTimedOut
-from raftkv.raft import ChangeKind
+from raftkv.raft import Change, ChangeKind
 from raftkv.schema.cluster import MemberListRequest
 from raftkv.schema.kv import PutRequest, RangeRequest, RequestOp, TxnRequest
 from raftkv.schema.lease import LeaseKeepAliveRequest, LeaseLeasesRequest
@@ -14,6 +14,7 @@ from raftkv.schema.watch import WatchCreateRequest, WatchRequest
 from raftkv.server.api.call_options import options_of
 from raftkv.server.api.ops.health import HealthEndpoints
 from raftkv.server.api.routes import Route, Routes
+from raftkv.server.state.membership import MemberChange, MemberChangeKind, encode_change
 from tests.server.node.loopback import LoopbackCluster, info
 
 pytestmark = pytest.mark.quick
@@ -71,8 +72,8 @@ async def test_reads_watches_and_backups_are_refused_also_after_a_restart(cluste
 
 
 @pytest.mark.parametrize("request_", [STALE_TXN, MemberListRequest(), LeaseLeasesRequest(), HashKVRequest()])
-async def test_other_calls_wait_in_vain(cluster, request_):
-    with pytest.raises(RequestTimedOut):
+async def test_other_calls_are_refused_if_no_leader_comes(cluster, request_):
+    with pytest.raises(NotCaughtUp):
         await ask(cluster.node(NEW), request_)
 
 
@@ -106,3 +107,21 @@ async def test_once_it_has_caught_up_it_serves_stale_reads_without_a_quorum(clus
     await cluster.stop(member)
     await (await cluster.start(member)).recovered()
     assert (await ask(cluster.node(member), STALE_READ)).count == 1
+
+
+async def test_a_member_whose_removal_is_uncommitted_is_not_taken_for_a_new_one(tmp_path):
+    async with LoopbackCluster(tmp_path) as cluster:
+        member = await cluster.leader()
+        node = cluster.node(member)
+        await node.propose(PutRequest(b"a"))
+        await cluster.converged()
+        await node.snapshot_now()  # so that it has no entry to apply after its restart
+        cluster.network.isolate(member)
+        removal = MemberChange(node._waiters.next_id(), MemberChangeKind.REMOVE, info(member))
+        node._core.propose_change(Change(ChangeKind.REMOVE, member), encode_change(removal))
+        with pytest.raises(RequestTimedOut):
+            await node.propose(PutRequest(b"b"))
+        await cluster.stop(member)
+        await (await cluster.start(member)).recovered()
+        assert member not in cluster.node(member).status().configuration.members
+        assert (await ask(cluster.node(member), STALE_READ)).count == 1
