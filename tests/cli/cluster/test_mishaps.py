@@ -57,7 +57,7 @@ REMOVAL = "removal"
 
 
 class Mishap(NamedTuple):
-    """What happens to the last ``count`` of ``size`` members, and which command the user types next."""
+    """A mishap of the last ``count`` of ``size`` members. ``asks`` is the command that is typed next."""
 
     kind: str
     size: int
