@@ -53,9 +53,7 @@ class Diagnosis:
         self.running = [member for member in layout.members if serving_pid(layout, member)]
         self.unreadable: dict[MemberPlace, str] = {}
         self._survivors: dict[MemberPlace, Survivor | None] = {}
-        self._owners: dict[
-            MemberPlace, MemberPlace
-        ] = {}  # of the directories that hold another member's data
+        self._owners: dict[MemberPlace, MemberPlace] = {}  # by the member whose directory has their data
         self.listed = listed
         if not listed and (newest := self.newest()):
             self.listed = newest.listed
