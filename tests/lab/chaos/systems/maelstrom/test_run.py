@@ -95,7 +95,8 @@ def test_unreplicated_nodes_fail_with_a_diagram_and_fail_again_when_rechecked(tm
     code, output = chaos(capsys, out, python(tmp_path / "node.py"), *options)
     assert code == 1
     drawn = page_data(out / "messages.html")
-    assert f"first wrong answer: {drawn['failure']['detail']}" in output
+    assert drawn["failure"]["detail"].startswith("wrong answer: ")
+    assert f" s  {drawn['failure']['detail']}\n" in output, "the diagram marks the story's last line"
     assert drawn["begin"] <= drawn["steps"][drawn["failure"]["step"]]["t"] <= drawn["end"]
     assert page_data(out / "report.html")["files"][0]["path"] == "messages.html"
     assert [one.verdict.validity.value for one in check_again(out).findings] == ["invalid", "valid"]
