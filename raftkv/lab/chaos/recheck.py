@@ -79,8 +79,19 @@ def _tell_first_wrong_answer(directory: RunDirectory, record: Record) -> None:
         record.histories = {
             model: list(filter(str.strip, read_text(file).split("\n"))) for model, file in files.items()
         }
-        if lines := story(record):
+        if (lines := story(record)) and not _has_true_register_story(record):
             record.facts["story"] = lines
+
+
+def _has_true_register_story(record: Record) -> bool:
+    """Return whether the recorded story has all the requests that show a register's wrong answer.
+
+    An older release may have left one out, or blamed another answer.
+    """
+    symptom, recorded = record.symptom, "\n".join(record.facts.get("story") or ())
+    if symptom is None or symptom.model != CasRegister.name:
+        return False
+    return all(text.partition(" (asked at ")[0] in recorded for _time, text in symptom.events)
 
 
 def _findings_from_files(directory: RunDirectory, record: Record) -> list[Finding]:
