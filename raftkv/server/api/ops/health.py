@@ -8,6 +8,9 @@ vote counts (``node/voting.py``).
 supervisor does not kill a member because its peers are down. ``/readyz`` reports whether the member should
 receive requests.
 
+etcd opens its client ports only once the member list has its name and client URLs. A raftkv member opens them
+earlier, so ``/health`` and ``/readyz`` fail until then.
+
 Unlike in etcd, ``/health`` and ``/readyz`` also fail while the member cannot write its WAL because the disk
 is full or stalled. This counts as the NOSPACE alarm. ``?exclude=NOSPACE`` skips it, together with the
 linearizable read, for which such a member cannot catch up.
@@ -26,6 +29,7 @@ from raftkv.server.api.http import replies
 from raftkv.server.api.http.replies import EndpointHandler, Query
 from raftkv.server.api.status import status_of
 from raftkv.server.node.node import Node
+from raftkv.server.node.tasks.publisher import is_published
 from raftkv.trace import describe
 
 Check = Callable[[], Awaitable[str]]
@@ -49,7 +53,7 @@ class HealthEndpoints:
         self._checks: dict[str, Check] = {
             "data_corruption": self._data_corruption,
             "serializable_read": self._serializable_read,
-            "linearizable_read": self._linearizable_read,
+            "linearizable_read": self._linearizable_read_as_listed_member,
             "non_learner": self._non_learner,
             "writable": self._writable,
         }
@@ -86,8 +90,10 @@ class HealthEndpoints:
             return ""
         if not self._node.has_leader:
             return self._why_no_leader()
-        text = "" if unwritable else await self._linearizable_read()
-        return f"RANGE ERROR:{text}" if text else ""
+        if unwritable:
+            return ""
+        text = await self._linearizable_read()
+        return f"RANGE ERROR:{text}" if text else self._why_unlisted()
 
     def _why_no_leader(self) -> str:
         """Return etcd's words, followed by the cause if the voting rule has dropped a vote."""
@@ -142,6 +148,15 @@ class HealthEndpoints:
             await self._node.read_barrier()
         except RaftKvError as error:
             return status_of(error).text
+        return ""
+
+    async def _linearizable_read_as_listed_member(self) -> str:
+        return await self._linearizable_read() or self._why_unlisted()
+
+    def _why_unlisted(self) -> str:
+        node = self._node
+        if node.is_publishing and not is_published(node.config, node.member_id, node.machine):
+            return "the member has not published its name and client URLs yet"
         return ""
 
     async def _writable(self) -> str:
