@@ -83,14 +83,9 @@ MAX_IDLE_REJECTIONS = 2
 DROPPING_LIMITS = ("uncommitted-bytes", "unwritten-bytes", "in-flight-txn-cost", "revokes-per-check")
 """Scenario options with which a healthy leader may drop or delay a write repeatedly."""
 
-RESUBMITTED = (
-    PutRequest,
-    DeleteRangeRequest,
-    RangeRequest,
-    TxnRequest,
-    LeaseGrantRequest,
-    LeaseRevokeRequest,
-)
+WRITES = (PutRequest, DeleteRangeRequest, TxnRequest, LeaseGrantRequest, LeaseRevokeRequest)
+
+RESUBMITTED = (*WRITES, RangeRequest)
 """Requests that must complete under a new leader, even if they were sent before it was elected."""
 
 WAITS: dict[type, int] = {
@@ -110,6 +105,7 @@ class _Request:
 
     member: Member
     node: Node
+    stream: ClientStream
     kind: type
     begun: float
     alone: bool
@@ -189,7 +185,7 @@ class Availability(Listener):
             if is_freeing and node.config.quota_backend_bytes > 0:
                 is_idle = False
             alone = is_idle and self._calls_at(member) == 1
-            self._requests[stream.call] = _Request(member, node, kind, self._world.loop.now, alone)
+            self._requests[stream.call] = _Request(member, node, stream, kind, self._world.loop.now, alone)
 
     def served(self, member: Member, stream: ClientStream) -> None:
         if not stream.is_unary:
@@ -570,7 +566,9 @@ class Availability(Listener):
         error = call.answer
         is_unavailable = isinstance(error, NoLeader | NotLeader | NodeStopped | NoSpace)
         if isinstance(error, RequestTimedOut):
-            is_unavailable = self._has_deadline(request)
+            # If a snapshot replaces the entry of a write, the member never learns its result.
+            may_have_lost_result = request.kind in WRITES and request.stream.has_met_snapshot
+            is_unavailable = self._has_deadline(request) and not may_have_lost_result
         # The member had no other work. A few such rejections pass, as a peer's proposal may come in between.
         if isinstance(error, TooManyRequests) and request.alone:
             self._idle_rejections += 1

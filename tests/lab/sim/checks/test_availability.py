@@ -8,11 +8,13 @@ from raftkv.errors import RequestTimedOut
 from raftkv.lab.mutants.catalogue import BY_ID
 from raftkv.lab.sim.checks.health import Health
 from raftkv.lab.sim.faults.driver import KINDS
-from raftkv.lab.sim.scenario import Fault
+from raftkv.lab.sim.run import run_scenario
+from raftkv.lab.sim.scenario import Fault, parse_scenario
 from raftkv.raft.core import Raft
 from raftkv.server.node.proposals import Waiters
 from raftkv.server.node.read_index import ReadBarrier
 from raftkv.server.node.tasks.lessor import Lessor
+from raftkv.server.service.kv import KvService
 from tests.lab.sim.checks.outages import ISOLATE_N3, run, setting
 from tests.lab.sim.checks.outages import without_step_checks as without_step_checks
 from tests.lab.sim.cluster import SimCluster
@@ -113,6 +115,34 @@ def test_a_renewal_has_its_deadline_again_after_the_corrupt_alarm():
     lines = renewal_of_an_expired_lease(CORRUPT.format(2, "activate"), CORRUPT.format(3, "deactivate"))
     assert run(lines).passed
     assert run(lines, setting(Lessor, "_expire", lambda *_: True)).check == "liveness of requests"
+
+
+PUTS_BEHIND_A_SNAPSHOT = [
+    "# raftkv scenario 1",
+    "option election-timeout 2000",
+    "option heartbeat-interval 400",
+    "option snapshot-count 1",
+    "network 1ms..190ms reorder",
+    *(f"at {10 + client / 50:.2f} c{client + 1} via n{client % 3 + 1} put k1 a" for client in range(30)),
+    "heal at 18 with n1 n2 n3",
+]
+
+
+def test_a_write_may_time_out_if_a_snapshot_replaces_its_entry(monkeypatch):
+    scenario = parse_scenario("\n".join(PUTS_BEHIND_A_SNAPSHOT))
+    result = run_scenario(scenario, safety_only=True)
+    assert result.passed, result.detail
+    monkeypatch.setattr("raftkv.lab.sim.checks.availability.WRITES", ())
+    assert not run_scenario(scenario, safety_only=True).passed, "no write meets a snapshot any longer"
+
+
+def test_a_write_may_not_time_out_without_a_snapshot():
+    async def time_out(*_):
+        raise RequestTimedOut("planted")
+
+    lines = "at 6 c2 via n2 put k1 a; heal at 8 with n1 n2 n3"
+    assert run(lines).passed
+    assert run(lines, setting(KvService, "put", time_out)).check == "liveness of requests"
 
 
 def test_window_is_counted_only_during_a_fault():

@@ -14,6 +14,7 @@ from raftkv.server.api.batches import Batches
 from raftkv.server.api.routes import Routes
 from raftkv.server.auth.tokens import SimpleTokens
 from raftkv.server.node import background
+from raftkv.server.node.leader_rpc import LeaderRpc
 from raftkv.server.node.node import Node
 from raftkv.server.node.tasks.lessor import Lessor
 from raftkv.server.runtime.streams import OpenStreams
@@ -229,6 +230,27 @@ def test_renewal_that_is_refused_without_a_reason_fails(monkeypatch):
     monkeypatch.setattr(Node, "forward_to_leader_with_retry", refuse)
     result = run_scenario(parse_scenario(api(*at_n1("grant ID=1 TTL=60"), "at 2 c2 via n2 renew 1")))
     assert result.check == "call status", result.detail
+
+
+RENEWAL_WITHOUT_A_LEADER = script(
+    "workload api",
+    "option election-timeout 3000",
+    "option heartbeat-interval 200",
+    "at 4 transfer n1",
+    "at 5 c1 via n1 grant ID=1 TTL=60",
+    "at 6 isolate n1 both for 3",
+    "at 6.1 c2 via n2 renew 1",
+    "at 6.2 jump n2 10",
+    end=8,
+)
+
+
+def test_renewal_may_time_out_one_pause_early_but_no_earlier(monkeypatch):
+    scenario = parse_scenario(RENEWAL_WITHOUT_A_LEADER)
+    result = run_scenario(scenario, safety_only=True)
+    assert result.passed, result.detail
+    mutate(monkeypatch, LeaderRpc, "_pause_before", "<= self._pause", "<= 3 * self._pause")
+    assert run_scenario(scenario, safety_only=True).check == "call status"
 
 
 def test_full_disk_excuses_no_refusal_of_a_renewal_that_writes_nothing(monkeypatch):

@@ -235,6 +235,9 @@ class CallErrorCheck(StepCheck):
             return ""
         if isinstance(error, errors.NoLeader | errors.RequestTimedOut):
             seconds = self.probe.local_time() - self._idle_since[stream] + ROUNDING_SECONDS
+            if isinstance(call.request, LeaseKeepAliveRequest):
+                # A member gives up when no time is left for the pause before another attempt.
+                seconds += self.node.config.heartbeat_interval / 1000
             is_running_watch = isinstance(call.request, WatchRequest) and stream in self._has_responded
             has_waited = not is_running_watch and seconds >= self.node.config.request_timeout
             return "" if has_waited else "it had not waited in vain for a leader or a quorum"
