@@ -332,6 +332,16 @@ def test_advice_for_one_member_does_not_start_another_that_has_just_failed(comma
         assert not any("n2" in words for words in printed_commands(said))
 
 
+def test_the_end_of_the_log_is_shown_if_a_member_exits_without_a_reason(command):
+    start(command, 1)
+    must(command, "down")
+    layout = load(command.root)
+    save(layout._replace(flags=(*layout.flags, "--no-such-flag")))
+    said = command("up").stderr
+    assert f"n1 exited during startup\nlast lines of {command.root / 'n1' / 'log'}:" in said
+    assert "--no-such-flag" in said
+
+
 async def test_a_failed_restart_is_explained_inside_an_event_loop(command):
     start(command, 1)
     must(command, "down")
