@@ -622,8 +622,10 @@ class LocalCluster:
             return lost
         if lost or layout.changed:
             self._say("the data of all members is missing, so the cluster starts empty")
-        if layout.changed:  # there is no cluster left to join, so today's members found one
-            self._save(layout._replace(changed=False))
+            # There is no cluster left to join, so today's members found one, even if they start one by one.
+            for member in layout.members:
+                layout.answered_file(member).unlink(missing_ok=True)
+            self._save(layout._replace(changed=False, have_run=frozenset()))
         return []
 
     def _check_no_majority_beside(self, forced: MemberPlace) -> None:

@@ -19,8 +19,10 @@ def explain_start(diagnosis: Diagnosis, members: Sequence[MemberPlace], *, has_l
     lines = [_record_failure(diagnosis, member) for member in members]
     if any(map(diagnosis.layout.has_lost_data, members)):
         lines.append("a member that has run must not start empty, because it might vote twice")
-    if has_leader:
-        running = [member for member in diagnosis.running if member not in members]
+    running = [
+        member for member in diagnosis.running if member not in members and member not in diagnosis.causes
+    ]
+    if has_leader and running:
         lines.append(f"the cluster is running with {names_of(running)}")
     lines += dict.fromkeys(for_stopped_member(diagnosis, member) for member in members)
     return "\n".join(lines)

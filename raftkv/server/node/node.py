@@ -151,8 +151,6 @@ class Node:
         Until then its store is empty, or in a state from before it became a member.
         """
         self.has_had_leader = False
-        self.is_publishing = False
-        """Whether the task that publishes this member's name and client URLs is still running."""
         self._recovered, self._recovered_index = asyncio.Event(), core.status().commit_index
         context = NodeContext(
             config=config,

@@ -303,13 +303,20 @@ def test_deleted_members_of_a_restored_cluster_do_not_found_an_empty_one(command
     assert not any(command.pids().values())
 
 
-def test_up_says_that_it_starts_empty_after_all_directories_were_deleted(command):
+@pytest.mark.parametrize("kind", ["deleted directory", "empty member directory"])
+@pytest.mark.parametrize("words", ["up", "restart n1 n2 n3"])
+def test_a_start_says_that_it_is_empty_after_all_data_was_deleted(command, words, kind):
     start(command)
     must(command, "down")
     for name in ("n1", "n2", "n3"):
-        shutil.rmtree(command.root / name)
-    assert "starts empty" in command("up").stderr
+        DAMAGE[kind](command.root / name)
+    started = command(*words.split())
+    assert (started.returncode, started.stderr.count("starts empty")) == (Exit.OK, 1), started.stderr
     assert_whole(command, 3, {})
+
+    must(command, "stop", "n3")
+    DAMAGE[kind](command.root / "n3")
+    assert "the data of n3 is missing" in command("restart", "n3").stderr
 
 
 def test_a_start_with_flags_gives_the_members_own_reason_and_a_cure(command):
