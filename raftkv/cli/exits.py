@@ -39,7 +39,7 @@ _BY_NAME = {
 }
 
 
-_NO_QUORUM = r"no leader|timed out|leader changed|deadline exceeded|server stopped"
+_NO_QUORUM = r"no leader|timed out|leader changed|deadline exceeded|server stopped|has not caught up"
 """Pattern for the errors of a member that could not reach a quorum in time."""
 
 

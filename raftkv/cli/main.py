@@ -14,7 +14,7 @@ from raftkv.cli.connection import (
 )
 from raftkv.cli.encoding import escape_controls
 from raftkv.cli.exits import Exit, exit_for
-from raftkv.cli.output import discard_stdout, print_json
+from raftkv.cli.output import discard_stdout, error_text, print_json
 from raftkv.cli.parser import build_parser
 from raftkv.errors import RaftKvError
 from raftkv.platform.console import hint_options, prepare_streams
@@ -69,6 +69,6 @@ def _report(error: Exception, arguments: argparse.Namespace) -> int:
         report = {"error": str(error), "kind": type(error).__name__, "code": int(code)}
         print_json({**report, "advice": advice} if advice else report)
     else:
-        lines = [*f"raftkv: {error}".split("\n"), *(f"  {line}" for line in advice.splitlines())]
+        lines = [*error_text(error).split("\n"), *(f"  {line}" for line in advice.splitlines())]
         print(*map(escape_controls, lines), sep="\n", file=sys.stderr)
     return code

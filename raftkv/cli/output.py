@@ -14,6 +14,11 @@ def print_stderr(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
 
+def error_text(error: Exception) -> str:
+    """Return an error with the program's name before it. A member's own errors begin with that already."""
+    return f"raftkv: {str(error).removeprefix('raftkv: ')}"
+
+
 def print_verdict(text: str) -> None:
     """Print a verdict. A closed pipe (``| head``) is ignored, so that the exit code still reports it."""
     try:

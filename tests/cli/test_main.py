@@ -127,6 +127,7 @@ def test_error_is_printed_as_json_when_requested(command: Command) -> None:
         (OutcomeUnknown("x"), 7),
         (Refused(400, 3, "x"), 1),
         (Refused(503, 14, "etcdserver: request timed out"), 5),
+        (Refused(503, 14, "raftkv: this member has not caught up with a leader yet"), 5),
         (LeaseNotFound(404, 5, "x"), 3),
         (local_errors.MemberDied("x"), 1),
         (PermissionError("x"), 1),

@@ -23,7 +23,7 @@ from raftkv.cli.encoding import (
 )
 from raftkv.cli.exits import Exit
 from raftkv.cli.kv.parser import add_watch_arguments
-from raftkv.cli.output import Table, print_stderr, print_streamed
+from raftkv.cli.output import Table, error_text, print_stderr, print_streamed
 from raftkv.client.keys import prefix_of
 from raftkv.client.sync_streams import watch
 from raftkv.errors import ConfigError, RaftKvError
@@ -156,7 +156,7 @@ def _run_lines(options: argparse.Namespace) -> int:
         try:
             _follow(arguments, options, printing)
         except RaftKvError as error:
-            print_stderr(f"raftkv: {error}")
+            print_stderr(error_text(error))
             failures.append(error)
 
     threads = []

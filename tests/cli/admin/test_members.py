@@ -124,3 +124,12 @@ def test_missing_arguments_are_a_usage_error(words: list[str]) -> None:
     with pytest.raises(SystemExit) as ended:
         main(["member", *words])
     assert ended.value.code == Exit.USAGE
+
+
+def test_a_member_that_has_not_caught_up_is_explained(json_member, capsys):
+    text = "raftkv: this member has not caught up with a leader yet"
+    server = json_member({"code": 14, "message": text, "error": text}, 503)
+    assert main(["member", "list", "--endpoint", server.url, "--command-timeout", "1s"]) == Exit.NO_LEADER
+    error, advice = capsys.readouterr().err.splitlines()
+    assert error == text
+    assert "endpoint status" in advice
