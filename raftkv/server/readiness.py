@@ -15,7 +15,6 @@ from typing import Final
 
 from raftkv.errors import NodeStopped, RequestTimedOut
 from raftkv.server.node.node import Node
-from raftkv.server.node.tasks.publisher import is_published
 from raftkv.server.state.cluster_version import WITH_STORAGE_IDS
 from raftkv.trace import Emit, NotReady
 
@@ -57,7 +56,7 @@ def _is_recorded(node: Node) -> bool:
     """Return whether the applied state has this member's name, client URLs and storage id."""
     if node.cluster_level >= WITH_STORAGE_IDS and node.machine.storage_ids.of(node.member_id) is None:
         return False
-    return is_published(node.config, node.member_id, node.machine)
+    return node.is_published
 
 
 async def _report(node: Node, emit: Emit) -> None:

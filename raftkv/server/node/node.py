@@ -201,6 +201,11 @@ class Node:
         return self._core.leader != NO_NODE
 
     @property
+    def is_published(self) -> bool:
+        """Whether the member list has this member's configured name and client URLs."""
+        return is_published(self.config, self.member_id, self.machine)
+
+    @property
     def is_disk_stalled(self) -> bool:
         """Whether a WAL write has been in flight for longer than an election timeout."""
         return self._writer.writing_for > self.config.election_timeout / 1000
@@ -493,7 +498,7 @@ class Node:
         self.compactor.applied()
         if self.watches.behind:
             self.watchers_behind.set()
-        if self.is_joining and is_published(self.config, self.member_id, self.machine):
+        if self.is_joining and self.is_published:
             self.is_joining = False  # it has proposed that entry itself, so it has all from before its start
         if applied.index >= self._recovered_index and not self._recovered.is_set():
             self._waiters.stay_ahead_of(*self.machine.sessions.newest(self.member_id))

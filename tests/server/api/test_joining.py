@@ -94,6 +94,8 @@ async def test_the_member_is_alive_and_says_what_it_lacks(cluster):
     assert (await health["/livez"](None, {})).status == 200
     assert (await health["/health"](None, {"serializable": ["true"]})).status == 200
     assert (await health["/readyz"](None, {})).status == 503
+    assert (await health["/readyz"](None, {"exclude": ["linearizable_read"]})).status == 503
+    assert b"not caught up" in (await health["/readyz/serializable_read"](None, {})).body
 
 
 @pytest.mark.parametrize("member", [1, NEW], ids=["a founder", "the new member"])

@@ -21,7 +21,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from aiohttp import web
 
-from raftkv.errors import RaftKvError
+from raftkv.errors import NotCaughtUp, RaftKvError
 from raftkv.schema.json_encode import quote
 from raftkv.schema.kv import RangeRequest
 from raftkv.schema.maintenance import AlarmType
@@ -29,7 +29,6 @@ from raftkv.server.api.http import replies
 from raftkv.server.api.http.replies import EndpointHandler, Query
 from raftkv.server.api.status import status_of
 from raftkv.server.node.node import Node
-from raftkv.server.node.tasks.publisher import is_published
 from raftkv.trace import describe
 
 Check = Callable[[], Awaitable[str]]
@@ -116,6 +115,8 @@ class HealthEndpoints:
                 if name in excluded:
                     continue
                 reason = await self._checks[name]()
+                if (kind, name) == ("readyz", "serializable_read") and self._node.is_joining:
+                    reason = status_of(NotCaughtUp()).text  # it refuses such reads, but is alive
                 passed = passed and not reason
                 lines.append(f"[-]{name} failed: {reason}\n" if reason else f"[+]{name} ok\n")
                 self.checks[kind, name, not reason] += 1
@@ -154,10 +155,7 @@ class HealthEndpoints:
         return await self._linearizable_read() or self._why_unlisted()
 
     def _why_unlisted(self) -> str:
-        node = self._node
-        if node.is_publishing and not is_published(node.config, node.member_id, node.machine):
-            return "the member has not published its name and client URLs yet"
-        return ""
+        return "" if self._node.is_published else "the member has not published its name and client URLs yet"
 
     async def _writable(self) -> str:
         if not self._node.wal.has_space:

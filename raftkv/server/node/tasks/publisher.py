@@ -22,14 +22,16 @@ def is_published(config: Config, member_id: int, machine: Machine) -> bool:
 async def publish(
     config: Config, member_id: int, machine: Machine, propose: Callable[[Any], Awaitable[Any]]
 ) -> None:
-    """Propose this member's name and client URLs until they are applied or the node stops."""
-    while not is_published(config, member_id, machine):
-        try:
-            await propose(PublishMember(member_id, config.name, list(config.advertise_client_urls)))
-        except NodeStopped:
-            return
-        except (ProposalDropped, RequestTimedOut, NoSpace, RequestError):
-            pass  # retried below
+    """Propose this member's name and client URLs whenever the member list lacks them, until the node stops.
+
+    It is not enough to do that once: the log may hold those of an earlier start, which are applied later.
+    """
+    while True:
         if not is_published(config, member_id, machine):
-            # a new member may not have applied its own addition yet
-            await asyncio.sleep(config.election_timeout / 1000)
+            try:
+                await propose(PublishMember(member_id, config.name, list(config.advertise_client_urls)))
+            except NodeStopped:
+                return
+            except (ProposalDropped, RequestTimedOut, NoSpace, RequestError):
+                pass  # retried after the pause
+        await asyncio.sleep(config.election_timeout / 1000)

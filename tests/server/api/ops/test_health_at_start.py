@@ -66,6 +66,17 @@ async def test_a_restarted_member_has_nothing_to_publish(tmp_path, may_publish, 
         assert (await check(cluster.node(await cluster.leader()), path)).status == 200
 
 
+async def test_a_late_publication_of_an_earlier_start_is_corrected(tmp_path):
+    """After a restart with other flags, the log can hold such an entry that is not applied yet."""
+    async with LoopbackCluster(tmp_path, 1) as cluster:
+        node = cluster.node(1)
+        await until(lambda: listed_name(node))
+        await node.propose_internal(PublishMember(1, "earlier", ["http://earlier:2"]))
+        assert (await check(node, "/health")).status == 503
+        await until(lambda: listed_name(node) == "n1")
+        assert (await check(node, "/health")).status == 200
+
+
 @pytest.mark.parametrize("alarm", [AlarmType.NOSPACE, AlarmType.CORRUPT], ids=lambda alarm: alarm.name)
 async def test_an_alarm_does_not_keep_a_member_from_publishing(tmp_path, may_publish, alarm):
     async with LoopbackCluster(tmp_path, 1) as cluster:
