@@ -32,7 +32,7 @@ _ADVICE_BY_MESSAGE = (
     ("root user does not exist", "create that user first: {root}"),
     ("no leader|leader changed", "check which members are running and connected: {status}"),
     ("request timed out|deadline exceeded", "a majority of the members may be down or partitioned: {status}"),
-    ("has not caught up", "this member has just been added or started; wait, or use another one: {status}"),
+    ("has not caught up", "give another member in --endpoints; this one's log says what it is waiting for"),
     ("future revision", "that revision does not exist yet; `get -w fields` shows the current revision"),
     ("database space exceeded", "free space: {free_space}"),
     ("corrupt cluster", "the members' data differs: compare it with {hashkv}, and remove the outlier"),

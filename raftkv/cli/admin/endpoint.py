@@ -8,7 +8,7 @@ from typing import Any
 from raftkv.cli.connection import connect, endpoints
 from raftkv.cli.encoding import revision_of, to_base64
 from raftkv.cli.exits import Exit, exit_for
-from raftkv.cli.output import Summary, format_size, plain, print_result, print_stderr
+from raftkv.cli.output import Summary, error_text, format_size, plain, print_result, print_stderr
 from raftkv.client import Refused
 from raftkv.errors import RaftKvError
 
@@ -122,7 +122,7 @@ def _query_each(urls: Sequence[str], query: Callable[[str], Response]) -> tuple[
     responses = _query_concurrently(urls, try_)
     failures = [response for response in responses if isinstance(response, RaftKvError)]
     for error in failures:
-        print_stderr(f"raftkv: {error}")
+        print_stderr(error_text(error))
     return [response for response in responses if isinstance(response, dict)], max(
         map(exit_for, failures), default=0
     )

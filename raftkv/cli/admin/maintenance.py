@@ -6,7 +6,7 @@ from raftkv.cli.admin.endpoint import urls_of
 from raftkv.cli.admin.members import member_id
 from raftkv.cli.connection import connect, endpoints_for_majority
 from raftkv.cli.exits import Exit, exit_for
-from raftkv.cli.output import Summary, print_result, print_stderr
+from raftkv.cli.output import Summary, error_text, print_result, print_stderr
 from raftkv.client import SyncClient
 from raftkv.errors import NoLeader, RaftKvError
 
@@ -79,7 +79,7 @@ def _leader(arguments: argparse.Namespace) -> tuple[int, SyncClient]:
         try:
             status = client.status()
         except RaftKvError as error:
-            print_stderr(f"raftkv: {error}")
+            print_stderr(error_text(error))
             continue
         leader, queried = int(status.get("leader", 0)), int(status.get("header", {}).get("member_id", 0))
         if leader and leader == queried:

@@ -97,6 +97,7 @@ class LocalCluster:
         self._say = say
         self._note = note
         self._is_behind_link = False
+        self._may_start_empty: set[str] = set()  # see ``_without_data``
 
     @classmethod
     def open(
@@ -562,6 +563,7 @@ class LocalCluster:
             raise NotOurs(f"{directory} is a symbolic link that raftkv did not create")
         directory.mkdir(mode=0o700, exist_ok=True)
         self.layout.failure_file(member).unlink(missing_ok=True)
+        self._may_start_empty.discard(member.name)
         if member.name in self.layout.have_run:  # if that was inferred from a missing log, it must stay known
             self.layout.answered_file(member).touch()
         log = self.layout.log(member)
@@ -614,18 +616,19 @@ class LocalCluster:
         """Return those of ``members`` that have lost their data while others still have theirs.
 
         Started empty, such a member could vote twice in one term, and a majority of them would be an empty
-        cluster. If no member has any data, prepare for a new cluster instead.
+        cluster. If no member has any data, prepare for a new cluster instead. Each member may then start
+        empty once, so that they can be restarted one by one. That is not stored: before the next command, the
+        user may have put some data back.
         """
         layout = self.layout
         lost = [member for member in members if layout.has_lost_data(member)]
         if any(map(layout.has_data, layout.members)):
-            return lost
+            return [member for member in lost if member.name not in self._may_start_empty]
+        self._may_start_empty = {member.name for member in layout.members}
         if lost or layout.changed:
             self._say("the data of all members is missing, so the cluster starts empty")
-            # There is no cluster left to join, so today's members found one, even if they start one by one.
-            for member in layout.members:
-                layout.answered_file(member).unlink(missing_ok=True)
-            self._save(layout._replace(changed=False, have_run=frozenset()))
+        if layout.changed:  # there is no cluster left to join, so today's members found one
+            self._save(layout._replace(changed=False))
         return []
 
     def _check_no_majority_beside(self, forced: MemberPlace) -> None:

@@ -132,4 +132,4 @@ def test_a_member_that_has_not_caught_up_is_explained(json_member, capsys):
     assert main(["member", "list", "--endpoint", server.url, "--command-timeout", "1s"]) == Exit.NO_LEADER
     error, advice = capsys.readouterr().err.splitlines()
     assert error == text
-    assert "endpoint status" in advice
+    assert "another member" in advice

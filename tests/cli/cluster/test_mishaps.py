@@ -319,6 +319,16 @@ def test_a_start_says_that_it_is_empty_after_all_data_was_deleted(command, words
     assert "the data of n3 is missing" in command("restart", "n3").stderr
 
 
+def test_one_member_that_starts_empty_does_not_let_a_later_command_start_more(command, tmp_path):
+    start(command)
+    must(command, "down")
+    for name in ("n1", "n2", "n3"):
+        (command.root / name).rename(tmp_path / name)
+    assert "starts empty" in command("restart", "n1").stderr
+    (tmp_path / "n2").rename(command.root / "n2")
+    assert "the data of n3 is missing" in command("restart", "n3").stderr
+
+
 def test_a_start_with_flags_gives_the_members_own_reason_and_a_cure(command):
     start(command)
     must(command, "stop", "n3")
