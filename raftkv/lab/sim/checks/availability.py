@@ -109,6 +109,7 @@ class _Request:
     kind: type
     begun: float
     alone: bool
+    was_joining: bool
     lease_expired: bool = False
 
 
@@ -185,7 +186,9 @@ class Availability(Listener):
             if is_freeing and node.config.quota_backend_bytes > 0:
                 is_idle = False
             alone = is_idle and self._calls_at(member) == 1
-            self._requests[stream.call] = _Request(member, node, stream, kind, self._world.loop.now, alone)
+            self._requests[stream.call] = _Request(
+                member, node, stream, kind, self._world.loop.now, alone, node.is_joining
+            )
 
     def served(self, member: Member, stream: ClientStream) -> None:
         if not stream.is_unary:
@@ -546,6 +549,8 @@ class Availability(Listener):
             self._world.fail("liveness of requests", f"{problem}, {cause}", **call.facts())
         # The number of request timeouts that this kind of request may take.
         waits = WAITS[request.kind]
+        if request.was_joining:
+            waits += 1  # the member first waits until it has caught up
         if node.machine.auth.enabled:
             waits += 2 if call.metadata.token else 1  # a new token and a denial each need a read barrier
         limit = waits * node.config.request_timeout * SLOW_CLOCK_FACTOR + SLACK_SECONDS

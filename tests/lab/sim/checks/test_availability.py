@@ -145,6 +145,25 @@ def test_a_write_may_not_time_out_without_a_snapshot():
     assert run(lines, setting(KvService, "put", time_out)).check == "liveness of requests"
 
 
+PUT_AT_A_JOINING_MEMBER = """# raftkv scenario 1
+workload api
+option election-timeout 2500
+at 6 add n4 voter
+at 6 hold *->n4 append heartbeat for 5
+at 6 hold n4->* proposal for 30
+at 6.5 c1 via n4 put key=a
+heal at 32 with n1 n2 n3
+"""
+
+
+def test_a_joining_member_may_take_one_request_timeout_more_and_must_then_answer(monkeypatch):
+    scenario = parse_scenario(PUT_AT_A_JOINING_MEMBER)
+    result = run_scenario(scenario, safety_only=True)
+    assert result.passed, result.detail
+    monkeypatch.setattr(Waiters, "expire", lambda _: None)
+    assert "not even with a timeout" in run_scenario(scenario, safety_only=True).detail
+
+
 def test_window_is_counted_only_during_a_fault():
     mark = "healthy quorum during a fault"
     assert run("at 2 kill n3; heal at 5 with n1 n2").coverage[mark] == 1
