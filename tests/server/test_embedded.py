@@ -12,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 import types
 from contextlib import AsyncExitStack
 from functools import partial
@@ -246,6 +247,20 @@ def test_url_before_the_start_and_a_second_start_raise():
         with pytest.raises(RuntimeError, match="already started"):
             member.open()
         assert member.is_running
+
+
+def test_a_stop_waits_for_a_thread_that_is_slow_to_end(monkeypatch):
+    run = threading.Thread.run
+
+    def run_and_linger(thread):
+        run(thread)
+        if thread.name.startswith("raftkv-monitor"):
+            time.sleep(0.3)  # as on a busy machine
+
+    monkeypatch.setattr(threading.Thread, "run", run_and_linger)
+    with EmbeddedMember():
+        pass
+    assert not [thread for thread in threading.enumerate() if thread.name.startswith("raftkv-monitor")]
 
 
 IMPORTS = """

@@ -91,7 +91,7 @@ class FileMonitor:
                 await self._check_directory()
                 await self._write_record()
         finally:
-            self._worker.shutdown(wait=False)
+            self._worker.shutdown()
 
     async def _check_directory(self) -> bool:
         """Return whether the directory has its record. Raises DataDirMismatch if its files have changed."""
