@@ -246,9 +246,14 @@ class Run:
         post(self._cluster.places[0], "/v3/maintenance/alarm", alarm)
 
     def _join(self) -> None:
-        """Start the new member without data, and wait until it has caught up with the leader."""
+        """Start the new member without data, and wait until it has caught up with the leader.
+
+        raftkv applies entries before they are on its disk. It can be promoted once it logs that it is ready.
+        """
         new, places = self._cluster.new, self._cluster.places
+        log = new.folder.with_suffix(".log")
         shutil.rmtree(new.folder, ignore_errors=True)
+        log.unlink(missing_ok=True)
         process = self._stack.enter_context(
             running(self._cluster.program, new, [*places, new], initial_cluster_state="existing", **FLAGS)
         )
@@ -259,8 +264,12 @@ class Run:
             except OSError:
                 return 0
 
-        assert wait_until(lambda: process.poll() is not None or applied(new) >= applied(places[0]), SECONDS)
-        assert process.poll() is None, new.folder.with_suffix(".log").read_text(encoding="utf-8")
+        def has_joined() -> bool:
+            is_ready = b"ready to serve client requests" in log.read_bytes()
+            return is_ready and applied(new) >= applied(places[0])
+
+        assert wait_until(lambda: process.poll() is not None or has_joined(), SECONDS)
+        assert process.poll() is None, log.read_text(encoding="utf-8")
 
 
 def ran(command: list[str], stdin: bytes, lines: int | None) -> tuple[bytes, bytes, int]:
