@@ -37,6 +37,7 @@ UNCHANGED = {
     "0.9.5": tuple(files.KINDS),
     "0.9.6": tuple(files.KINDS),
     "0.9.7": tuple(files.KINDS),
+    "0.9.8": tuple(files.KINDS.keys() - {"local-cluster", "restored-cluster", *MOVES}),
 }
 """Kinds of files that have the format of the release before. Only ``--long`` reads both."""
 
