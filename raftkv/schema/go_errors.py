@@ -6,7 +6,7 @@ costs little.
 """
 
 import re
-from binascii import a2b_base64
+from binascii import a2b_base64, b2a_base64
 from enum import Enum
 
 # ---------------------------------------------------------------- JSON
@@ -214,7 +214,8 @@ class IllegalBase64(ValueError):
 def decode_base64(text: str) -> bytes:
     """Decode base64 in the standard or the URL-safe alphabet, with or without padding. Newlines are ignored.
 
-    Raises IllegalBase64.
+    Without padding, the spare bits must be zero, as every encoder leaves them. Otherwise most plain words,
+    such as "bar", would pass for base64. Raises IllegalBase64.
     """
     try:
         return a2b_base64(text, strict_mode=True)
@@ -227,9 +228,12 @@ def _decode_other_forms(text: str) -> bytes:
     standard = data if b"+" in data or b"/" in data else data.translate(_FROM_URL_SAFE)
     padding = b"" if b"=" in data else b"=" * (-len(data) % 4)
     try:
-        return a2b_base64(standard + padding, strict_mode=True)
+        decoded = a2b_base64(standard + padding, strict_mode=True)
     except ValueError:
         raise IllegalBase64(_error_offset(data)) from None
+    if padding and b2a_base64(decoded, newline=False) != standard + padding:
+        raise IllegalBase64(_error_offset(data))
+    return decoded
 
 
 def _error_offset(data: bytes) -> int:

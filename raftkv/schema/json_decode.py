@@ -3,8 +3,7 @@
 - Field names may be snake_case or lowerCamelCase; the latter wins if both are present.
 - Unknown fields are ignored, and null means absent.
 - 64-bit integers may be numbers or strings, and enums may be names or numbers.
-- As in etcd 3.6, an integer may also be written as 60.0 or 6e1, an enum's number may be quoted, and base64
-  may be URL-safe or unpadded.
+- As in etcd 3.6, an integer may also be written as 60.0 or 6e1, and base64 may be URL-safe or unpadded.
 - If several members of a oneof are set, one wins (here the last).
 - Error texts are Go's. Nesting is limited to ``MAX_NESTING`` messages, whereas etcd has no limit.
 """
@@ -59,6 +58,11 @@ class _Literal(str):
 
 class _NotJson(ValueError):
     """Raised for NaN and Infinity, which Python's parser accepts but JSON does not."""
+
+
+_PLAIN_KEY = re.compile(r"[a-z/_-]{3,}")
+
+BASE64_ADVICE = "encode keys and values in base64, such as Zm9v for foo"
 
 
 def _parse_int(text: str) -> int | _Literal:
@@ -210,6 +214,8 @@ def _value_converter(owner: type, spec: FieldSpec) -> Convert:
         return _enum_converter(owner, spec)
     if spec.kind in RANGES:
         return _integer_converter(spec.kind)
+    if (spec.kind, spec.name) == (Kind.BYTES, "key"):
+        return _to_key
     return {Kind.BYTES: _to_bytes, Kind.STRING: _to_string, Kind.BOOL: _to_bool}[spec.kind]
 
 
@@ -218,10 +224,22 @@ def _to_bytes(value: Any, depth: int) -> bytes:
         try:
             return decode_base64(value)
         except IllegalBase64 as error:
-            raise InvalidRequest(str(error)) from None
+            raise InvalidRequest(f"{error}: {BASE64_ADVICE}") from None
     if type(value) is list:
         return bytes([_to_byte(item) for item in value])
     raise InvalidRequest(wrong_type(value, "[]uint8"))
+
+
+def _to_key(value: Any, depth: int) -> bytes:
+    """Like ``_to_bytes``, but refuse a plain word that happens to be unpadded base64, such as "foo"."""
+    key = _to_bytes(value, depth)
+    if type(value) is str and len(value) % 4 and _PLAIN_KEY.fullmatch(value) and not _is_text(key):
+        raise InvalidRequest(f"{IllegalBase64(len(value) // 4 * 4)}: {BASE64_ADVICE}")
+    return key
+
+
+def _is_text(data: bytes) -> bool:
+    return data.decode(errors="ignore").encode() == data
 
 
 def _to_byte(value: Any) -> int:
@@ -298,8 +316,6 @@ def _enum_converter(owner: type, spec: FieldSpec) -> Convert:
             number: int | None = numbers.get(value)
             if number is not None:
                 return number
-            if _QUOTED_INTEGER.fullmatch(value) and low <= int(value) <= high:
-                return int(value)
             raise InvalidRequest(f"unknown value {json.dumps(json.dumps(value))} for enum {enum_name}")
         if (whole := _whole_number(value, low, high)) is not None:
             return whole

@@ -145,7 +145,7 @@ BYTES = {
 
 AS_IN_LATER_RELEASES = {
     "2.2.int-float": [f'{ALL_KEYS},"limit":{one}' for one in ("1.0", "1e0", '"1.0"', '"1e0"', "10e-1")],
-    "2.2.enum": [f'{ALL_KEYS},"limit":1,"sort_order":{one}' for one in ('"1"', "1.0")],
+    "2.2.enum": [f'{ALL_KEYS},"limit":1,"sort_order":1.0'],
     "2.2.bytes": [f'"key":"YQ","range_end":"{one}","limit":1' for one in ("AA", "_-8=", "_-8")],
 }
 """Ranges that etcd 3.5 refuses. Each finds the key a, and more."""

@@ -7,6 +7,7 @@ import pytest
 
 from raftkv import errors
 from raftkv.raft import NO_NODE
+from raftkv.schema.json_decode import BASE64_ADVICE
 from raftkv.schema.kv import PutRequest
 from tests.server.api.http.client import CORS, call, encode, exchange
 from tests.server.service.fake_node import CLUSTER, MEMBER, FakeNode
@@ -97,7 +98,11 @@ async def test_members_and_status_are_listed(port: int, node: FakeNode) -> None:
             ("400 Bad Request", 3, "invalid character 'g' looking for beginning of value"),
         ),
         ("/v3/kv/put", '{"key":"Zm9v","lease":""}', ("400 Bad Request", 3, "unexpected end of JSON input")),
-        ("/v3/kv/put", '{"key":"Z"}', ("400 Bad Request", 3, "illegal base64 data at input byte 0")),
+        (
+            "/v3/kv/put",
+            '{"key":"foo"}',
+            ("400 Bad Request", 3, f"illegal base64 data at input byte 0: {BASE64_ADVICE}"),
+        ),
         (
             "/v3/kv/put",
             '{"key":"YQ==","ignore_value":true}',
