@@ -16,6 +16,7 @@ PACKAGES = {
     "haproxy": ("haproxy", "/usr/sbin/haproxy"),
     "npm": ("npm",),
     "postgresql": ("pg_ctlcluster", "initdb"),
+    "prometheus": ("prometheus",),
     "redis-server": ("redis-server", "valkey-server"),
     "wine": ("wine",),
     "wine64-preloader": ("/usr/lib/wine/wine64-preloader", "wine64-preloader", "wine-preloader"),

@@ -4,25 +4,28 @@ groups:
   - name: raftkv
     rules:
       - alert: RaftkvNoLeader
-        expr: max by (job) (etcd_server_has_leader{job=~"raftkv.*"}) == 0
+        expr: max by (job) (etcd_server_has_leader{job=~"raftkv.*"} or 0 * up{job=~"raftkv.*"}) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: no member has a leader, so all writes fail"
+          summary: "{{ $labels.job }}: no member reports a leader, without which all writes fail"
           action: "Start a majority of the members, and check that they can reach each other's peer ports."
 
       - alert: RaftkvMajorityAtRisk
         expr: |
-          sum by (job) (up{job=~"raftkv.*"}) <= floor(count by (job) (up{job=~"raftkv.*"}) / 2) + 1
-            and sum by (job) (up{job=~"raftkv.*"}) < count by (job) (up{job=~"raftkv.*"})
+          count by (job) (etcd_server_has_leader{job=~"raftkv.*"} == 1 unless etcd_server_is_learner == 1)
+            < max by (job) (raftkv_voters and etcd_server_has_leader == 1)
+            <= floor(max by (job) (raftkv_voters and etcd_server_has_leader == 1) / 2) + 1
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: only {{ $value }} members are up; the cluster cannot tolerate another failure"
-          action: "Start or replace the members that are down."
+          summary: "{{ $labels.job }}: only {{ $value }} voters have a leader; the cluster cannot tolerate another failure"
+          action: "Start, reconnect or replace the other voters."
 
       - alert: RaftkvAlarm
-        expr: max by (job, server_id, alarm_type) (etcd_debugging_server_alarms{job=~"raftkv.*"}) > 0
+        expr: |
+          max by (job, server_id, alarm_type) (
+            etcd_debugging_server_alarms{job=~"raftkv.*"} and on (job, instance) etcd_server_has_leader == 1) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: alarm {{ $labels.alarm_type }} is active for member {{ $labels.server_id }}; writes are refused"

@@ -86,6 +86,7 @@ def server_metrics(node: Node) -> Iterator[Metric]:
         f"{name}is_leader", "1 if this member is the leader, else 0.", int(status.role is Role.LEADER)
     )
     yield gauge(f"{name}is_learner", "1 if this member is a learner, else 0.", int(node.is_learner))
+    yield gauge("raftkv_voters", "Voters in this member's configuration.", len(status.configuration.voters))
     yield counter(
         f"{name}leader_changes_seen_total", "Leader changes seen by this member.", metrics.leader_changes
     )
