@@ -101,6 +101,10 @@ class NotCaughtUp(ProposalDropped):
     """This member has just joined or started, and serves this request only once it has caught up."""
 
 
+class BackupNotCaughtUp(NotCaughtUp):
+    """This member gives no backup yet, because its state may lack acknowledged writes."""
+
+
 class NotCapable(ProposalDropped):
     """A member runs a version that does not support this request."""
 
@@ -449,6 +453,10 @@ class LoginRequired(RequestError):
 
 class TooManyLogins(RequestError):
     """Too many logins for one user from one address are queued."""
+
+
+class PasswordTooLong(RequestError):
+    """A new password is longer than the part that bcrypt would hash."""
 
 
 class PasswordNotWanted(RequestError):

@@ -54,6 +54,8 @@ _TEXTS = {
         "etcdserver: rpc not supported for learner",
         "raft proposal dropped",
         "raftkv: this member has not caught up with a leader yet",
+        "raftkv: this member has not caught up with a leader yet, so its backup could lack writes. "
+        "If no majority can return, stop the member and run: raftkv snapshot save FILE --data-dir DIR",
     ),
     DECLINED: (
         "etcdserver: too many requests",
@@ -76,6 +78,7 @@ _TEXTS = {
         PERMISSION_DENIED,
         '"leader" field must be provided',
         "auth: authentication failed, password was given for no password user",
+        "bcrypt: password length exceeds 72 bytes",
         "election: no leader",
         "election: not leader",
         "etcdserver: corrupt cluster",

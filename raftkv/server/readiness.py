@@ -5,7 +5,7 @@ shows its name and client URLs. The cluster must also have recorded its data dir
 vote count, and can a learner be promoted.
 
 Unlike etcd, a member accepts clients earlier, so that its status and serializable reads are available without
-a majority. A member that joins serves only its status until it has caught up; see ``Node.is_joining``.
+a majority. ``api/gate.py`` says what it serves until it has caught up.
 """
 
 import asyncio

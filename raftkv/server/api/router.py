@@ -12,8 +12,8 @@ from urllib.parse import parse_qs, quote, unquote, urlsplit
 
 from aiohttp import web
 
-from raftkv.errors import RaftKvError, RequestError
-from raftkv.server.api import openapi
+from raftkv.errors import NotCaughtUp, RaftKvError, RequestError
+from raftkv.server.api import gate, openapi
 from raftkv.server.api.call_options import CallOptions
 from raftkv.server.api.debug.endpoints import PREFIX, DebugEndpoints, error_response
 from raftkv.server.api.debug.live import HomePage, LiveEndpoint, LiveFrames
@@ -166,29 +166,35 @@ class Router:
         if (endpoint := self._more.get(target.path)) is not None:
             return await endpoint(request, _query_of(target))  # these endpoints check their own token, if any
         if target.path.startswith(PREFIX):
+            is_gated = target.path.removeprefix(PREFIX) not in gate.OPEN_ENDPOINTS
             if (rejection := self._origins.host_rejection(request)) is None:
-                rejection = await self._reject_unless_root(request)
+                rejection = await self._reject_unless_root(request, is_gated=is_gated)
             if rejection is not None:
                 return rejection
             still_authorized.set(partial(self._is_root, self._json.options_of(request)))
         return await _serve_get(request, target, self._endpoints.get(target.path))
 
-    async def _reject_unless_root(self, request: web.BaseRequest) -> web.Response | None:
+    async def _reject_unless_root(self, request: web.BaseRequest, *, is_gated: bool) -> web.Response | None:
         """Return an error response if auth is on and the caller is not root: these endpoints show data."""
         try:
-            self._check_root(await self._routes.wait_for_token(self._json.options_of(request)))
+            if is_gated and not gate.shows_log(self._node):
+                await gate.wait(self._node, is_repeated=True)
+            options = await self._routes.wait_for_token(self._json.options_of(request))
+            self._check_root(options, is_gated=is_gated)
         except (RaftKvError, TimeoutError) as error:
             status = self._routes.calls.reject(error)
             return error_response(status.http, status.text)
         return None
 
-    def _check_root(self, options: CallOptions) -> None:
+    def _check_root(self, options: CallOptions, *, is_gated: bool = True) -> None:
+        if is_gated and not gate.shows_log(self._node):
+            raise NotCaughtUp
         self._node.machine.auth.check_root(self._routes.principal_of(options.token, options.name))
 
     def _is_root(self, options: CallOptions) -> bool:
         try:
             self._check_root(options)
-        except RequestError:
+        except (RequestError, NotCaughtUp):
             return False
         return True
 

@@ -5,12 +5,12 @@
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import aclosing, nullcontext
 from functools import partial
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
-from raftkv.errors import InvalidAuthToken, LoginRequired, NodeStopped, NoLeader, NotCaughtUp, RaftKvError
+from raftkv.errors import InvalidAuthToken, LoginRequired, NodeStopped, NoLeader, RaftKvError
 from raftkv.schema.kv import (
     DeleteRangeRequest,
     DeleteRangeResponse,
@@ -28,6 +28,7 @@ from raftkv.schema.lease import (
     LeaseTimeToLiveResponse,
 )
 from raftkv.schema.methods import BLOCKING_REQUESTS, BY_PATH, METHODS, Kind, Method
+from raftkv.server.api import gate
 from raftkv.server.api.batches import BatchedCall, Batches, OnDone
 from raftkv.server.api.call_metrics import CallCounts, CallMetrics
 from raftkv.server.api.call_options import MIN_TIMEOUT_SECONDS, CallOptions, check_deadline
@@ -35,13 +36,7 @@ from raftkv.server.api.status import CallFailed, status_of
 from raftkv.server.auth.principal import Caller, acting_as, with_client_address
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.streams import OpenStreams
-from raftkv.server.service.checks import (
-    NEEDS_NO_TOKEN,
-    SERVED_WHILE_JOINING,
-    authorize,
-    check_caught_up,
-    check_learner,
-)
+from raftkv.server.service.checks import NEEDS_NO_TOKEN, authorize, check_learner
 from raftkv.server.service.kv import is_key_read
 from raftkv.server.service.services import MemberServices
 from raftkv.server.state.auth.store import ANONYMOUS, Principal
@@ -117,26 +112,42 @@ class Routes:
         self.by_path = {path: routes[method] for path, method in BY_PATH.items()}
         self.by_grpc_path = {method.grpc_path: route for method, route in routes.items()}
         backup = BY_PATH["/v3/maintenance/snapshot"]
-        self.etcd_snapshot = self.by_grpc_path[backup.grpc_path] = StreamRoute(
-            backup.request, self.services.maintenance.etcd_snapshot, self.calls.of(backup)
-        )
+        etcd_snapshot = self._gated(backup, self.services.maintenance.etcd_snapshot)
+        self.etcd_snapshot = StreamRoute(backup.request, etcd_snapshot, self.calls.of(backup))
+        self.by_grpc_path[backup.grpc_path] = self.etcd_snapshot
 
     def _route_of(self, method: Method) -> AnyRoute:
         request, call, counts = method.request, self.services.handler_of(method), self.calls.of(method)
         if request is LeaseKeepAliveRequest:
             lease = self.services.lease
-            return DuplexRoute(
-                request, call, counts, once=lease.keep_alive_shared, batched=lease.keep_alive_batches
-            )
+            batched = self._gated(method, lease.keep_alive_batches)
+            return DuplexRoute(request, self._gated(method, call), counts, lease.keep_alive_shared, batched)
         if method.kind is Kind.BIDI_STREAM:
-            return DuplexRoute(request, call, counts)
+            return DuplexRoute(request, self._gated(method, call), counts)
         if method.kind is Kind.SERVER_STREAM:
-            return StreamRoute(request, _concurrency_stream(call) if method.is_concurrency else call, counts)
+            call = _concurrency_stream(call) if method.is_concurrency else call
+            return StreamRoute(request, self._gated(method, call), counts)
         if request in BLOCKING_REQUESTS:
             return Route(request, _blocking_call(call, self._node.streams), counts)
         if method.is_concurrency:
             return Route(request, _concurrency_call(call), counts)
         return Route(request, call, counts, is_batched=request in BATCHED_REQUESTS)
+
+    def _gated(self, method: Method, call: ServerStream[R]) -> Callable[[R], AsyncGenerator[Any, None]]:
+        """Put a streaming method behind the gate. Its argument is one request, or a stream of them."""
+
+        async def once_caught_up(argument: R) -> AsyncGenerator[Any, None]:
+            await gate.wait_for_call(self._node, method.request, argument)
+            if method.kind is Kind.SERVER_STREAM:
+                self.check(argument)  # the transport has checked it against the stale state
+            async with aclosing(call(argument)) as responses:
+                async for response in responses:
+                    yield response
+
+        def begin(argument: R) -> AsyncGenerator[Any, None]:
+            return call(argument) if gate.admits(self._node, method.request) else once_caught_up(argument)
+
+        return begin
 
     def answer(self, route: Route[R], message: R, options: CallOptions) -> Answering:
         """Call a unary route in the current task; await the result immediately.
@@ -153,9 +164,9 @@ class Routes:
         return self._batches.start(partial(self._begin, route, message, options), options.seconds, on_done)
 
     def _needs_no_check(self, options: CallOptions) -> bool:
-        """Return whether ``_begin`` would pass any request with these options straight to its service."""
+        """Return whether ``_begin`` would pass any range with these options straight to its service."""
         node = self._node
-        if node.machine.auth.enabled or node.is_learner or node.is_joining:
+        if node.machine.auth.enabled or node.is_learner or not gate.admits(node, RangeRequest):
             return False
         if options.needs_leader and not node.has_leader:
             return False
@@ -170,7 +181,7 @@ class Routes:
         This is deliberately not a coroutine: each coroutine in the chain costs time whenever the call
         suspends and resumes.
         """
-        if self._node.is_joining and not isinstance(message, SERVED_WHILE_JOINING):
+        if not gate.admits(self._node, route.request):
             return self._answer_once_caught_up(route, message, options)
         if self._node.machine.auth.enabled and not isinstance(message, NEEDS_NO_TOKEN):
             return self._answer_user(route, message, options)
@@ -181,21 +192,14 @@ class Routes:
         return self._checked(route.call, message, options)
 
     async def _answer_once_caught_up(self, route: Route[R], message: R, options: CallOptions) -> object:
-        """Serve a call on a member that is joining, and so does not even know the users yet.
-
-        Clients repeat a serializable read at another member, so that is refused. etcd's clients never repeat
-        a write or a txn, so the other calls wait, unless the member has long been without a leader.
-        """
+        """Let a call wait at the gate. Only then does the member know whether its credentials matter."""
         check_learner(self._node, message)
-        check_caught_up(self._node, message)
         if options.needs_leader and not self._node.has_leader:
             raise NoLeader
         check_deadline(options.seconds)
-        try:  # a batched call has no task for a timeout
-            waited = await asyncio.create_task(self._catch_up(options._replace(needs_leader=True)))
-        except NoLeader:
-            raise NotCaughtUp from None
-        options = options._replace(seconds=waited.seconds)
+        options = await _wait_in_task(
+            options, partial(gate.wait_for_call, self._node, route.request, message)
+        )
         return await self._begin(route, message, options)
 
     async def _answer_user(self, route: Route[R], message: R, options: CallOptions) -> object:
@@ -220,7 +224,13 @@ class Routes:
 
     def invoke(self, call: Unary[R], message: R, options: CallOptions) -> Answering:
         """Check a request and pass it to ``call``, under its timeout. The caller is already authenticated."""
+        if not gate.admits(self._node, type(message)):
+            return _within(options.seconds, self._invoke_once_caught_up(call, message, options))
         return _within(options.seconds, self._checked(call, message, options))
+
+    async def _invoke_once_caught_up(self, call: Unary[R], message: R, options: CallOptions) -> object:
+        await gate.wait_for_call(self._node, type(message))
+        return await self._checked(call, message, options)
 
     def _checked(self, call: Unary[R], message: R, options: CallOptions) -> Answering:
         self.check(message)
@@ -230,9 +240,8 @@ class Routes:
         return call(message)
 
     def check(self, message: object) -> None:
-        """Raise RequestError if access is denied, or if a learner or a joining member cannot serve this."""
+        """Raise RequestError if access is denied, or if a learner cannot serve this."""
         check_learner(self._node, message)
-        check_caught_up(self._node, message)
         authorize(self._node, message)
 
     async def caller_of(self, options: CallOptions) -> tuple[Caller, CallOptions]:
@@ -265,18 +274,15 @@ class Routes:
         """
         if not self._must_wait_for(options.token):
             return options
-        return await asyncio.create_task(self._catch_up(options))  # a batched call has no task for a timeout
+        return await _wait_in_task(options, partial(self._pass_barrier, needs_leader=options.needs_leader))
 
     def _must_wait_for(self, token: str) -> bool:
         auth = self._node.machine.auth
         return bool(token) and auth.enabled and self._node.tokens.is_not_yet_applied(token, auth.revision)
 
-    async def _catch_up(self, options: CallOptions) -> CallOptions:
-        leader_scope = self._node.streams.until_leaderless() if options.needs_leader else nullcontext()
-        async with asyncio.timeout(options.seconds) as limit, leader_scope:
+    async def _pass_barrier(self, *, needs_leader: bool) -> None:
+        async with self._node.streams.until_leaderless() if needs_leader else nullcontext():
             await self._node.read_barrier()
-        end = limit.when()
-        return options if end is None else options._replace(seconds=end - asyncio.get_running_loop().time())
 
     def principal_of(self, token: str, name: str | None = None) -> Principal:
         """Return the principal for ``token`` or, without a token, for a certificate's common ``name``.
@@ -289,6 +295,21 @@ class Routes:
         if not token:
             return Principal(name or "", auth.revision)
         return self._node.tokens.principal_of(token, auth.revision)
+
+
+async def _wait_in_task(options: CallOptions, wait: Callable[[], Awaitable[None]]) -> CallOptions:
+    """Wait under a call's timeout, and return its options with the time that is left.
+
+    A timeout needs a task, which a batched call lacks.
+    """
+
+    async def timed() -> CallOptions:
+        async with asyncio.timeout(options.seconds) as limit:
+            await wait()
+        end = limit.when()
+        return options if end is None else options._replace(seconds=end - asyncio.get_running_loop().time())
+
+    return await asyncio.create_task(timed())
 
 
 def _within(seconds: float | None, answering: Answering) -> Answering:

@@ -67,6 +67,12 @@ _FIXED: dict[type[errors.RaftKvError], Status] = {
     errors.UnhealthyCluster: Status(14, 503, "etcdserver: unhealthy cluster"),
     errors.NotSupportedForLearner: Status(14, 503, "etcdserver: rpc not supported for learner"),
     errors.NotCaughtUp: Status(14, 503, "raftkv: this member has not caught up with a leader yet"),
+    errors.BackupNotCaughtUp: Status(
+        14,
+        503,
+        "raftkv: this member has not caught up with a leader yet, so its backup could lack writes. "
+        "If no majority can return, stop the member and run: raftkv snapshot save FILE --data-dir DIR",
+    ),
     errors.SessionExpired: Status(2, 500, "mutex: session is expired"),
     errors.ElectionNoLeader: Status(2, 500, "election: no leader"),
     errors.ElectionNotLeader: Status(2, 500, "election: not leader"),
@@ -107,6 +113,7 @@ _FIXED: dict[type[errors.RaftKvError], Status] = {
     errors.TooManyLogins: Status(8, 429, "raftkv: too many logins of this user are waiting, try again later"),
     # etcd's Go clients reopen a watch stream after Unavailable, and log in before they do
     errors.LoginRequired: Status(14, 503, "raftkv: authentication was enabled, log in and resume the stream"),
+    errors.PasswordTooLong: Status(2, 500, "bcrypt: password length exceeds 72 bytes"),
     errors.PasswordNotWanted: Status(
         2, 500, "auth: authentication failed, password was given for no password user"
     ),

@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from raftkv.errors import (
     NodeStopped,
     NoLeader,
+    NotCaughtUp,
     PeerUnavailable,
     RequestError,
     RequestTimedOut,
@@ -34,6 +35,7 @@ from raftkv.server.auth.tokens import SimpleTokens, Tokens
 from raftkv.server.config import Config, cluster_id, member_id
 from raftkv.server.node.alarm_log import AlarmLog
 from raftkv.server.node.applier import Applier, Turn
+from raftkv.server.node.catch_up import CatchUp
 from raftkv.server.node.clock import Clock
 from raftkv.server.node.context import NodeContext
 from raftkv.server.node.inbox import Inbox
@@ -144,13 +146,7 @@ class Node:
         self.tokens = tokens or SimpleTokens(self.machine, config.auth_token_ttl, loop.time, last_index)
         self._wake = asyncio.Event()
         self._stopping = False
-        configuration = core.status().configuration
-        self.is_joining = self.member_id not in (*configuration.members, *configuration.removed)
-        """Whether this member started without its own addition in its log, and has yet to catch up.
-
-        Until then its store is empty, or in a state from before it became a member.
-        """
-        self.has_had_leader = False
+        self.catch_up = CatchUp(core, self.machine, on_users=lambda: self.streams.end_all(NotCaughtUp()))
         self._recovered, self._recovered_index = asyncio.Event(), core.status().commit_index
         context = NodeContext(
             config=config,
@@ -384,7 +380,7 @@ class Node:
         if self._stopping:
             raise NodeStopped("the member is stopping")
         await self._barrier.wait()
-        self.is_joining = False
+        self.catch_up.complete()
 
     async def snapshot_now(self) -> None:
         """Take a snapshot and compact the log before it. Raises NoSpace, NodeStopped."""
@@ -498,8 +494,8 @@ class Node:
         self.compactor.applied()
         if self.watches.behind:
             self.watchers_behind.set()
-        if self.is_joining and self.is_published:
-            self.is_joining = False  # it has proposed that entry itself, so it has all from before its start
+        if self.catch_up.is_joining and self.is_published:
+            self.catch_up.is_joining = False  # it proposed that entry itself, after its addition
         if applied.index >= self._recovered_index and not self._recovered.is_set():
             self._waiters.stay_ahead_of(*self.machine.sessions.newest(self.member_id))
             self._recovered.set()
@@ -544,7 +540,6 @@ class Node:
         else:
             self.lessor.demote()
         if leader != NO_NODE:
-            self.has_had_leader = True
             self._proposals.resubmit_all()
             self._barrier.retry_round()
             self._wake.set()
@@ -595,7 +590,12 @@ class Node:
         introduction = Introduction(self.wal.storage_id, identity.started, self.wal.last_index)
         alone = cluster_id([member_id(config.initial_advertise_peer_urls, config.initial_cluster_token)])
         self.peer_gate = PeerGate(
-            introduction, core, self._voting, context.emit, began_alone=self.cluster_id == alone
+            introduction,
+            core,
+            self._voting,
+            self.catch_up,
+            context.emit,
+            began_alone=self.cluster_id == alone,
         )
         self._peers = Peers(
             context,

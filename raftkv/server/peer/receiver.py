@@ -44,6 +44,9 @@ MAX_STREAMS: Final = 64
 SHUTDOWN_SECONDS: Final = 1.0
 UPGRADE_REQUIRED: Final = 426
 
+BROWSER_HEADERS: Final = ("Origin", "Sec-Fetch-Mode", "Accept-Language")
+"""Headers that a browser adds and a page cannot remove. A page at its own origin may cause only the last."""
+
 Members = Callable[[], Sequence[MemberInfo]]
 Version = Callable[[], Mapping[str, str]]
 
@@ -149,6 +152,11 @@ class PeerServer:
             await self._listener.shutdown(SHUTDOWN_SECONDS)
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        if _is_from_browser(request.headers):
+            return web.Response(status=403, text="this is a peer port, which serves no browser\n")
+        return await self._route(request)
+
+    async def _route(self, request: web.BaseRequest) -> web.StreamResponse:
         match request.method, request.path:
             case "POST", path if path == STREAM_PATH:
                 return await self._accept_stream(request)
@@ -190,6 +198,8 @@ class PeerServer:
         response.force_close()
         if (previous := self._streams.get(hello.source)) is not None:
             previous.cancel()  # now: it must deliver nothing after the new stream is announced
+        if not hello.has_no_users:
+            receiver.handshake.users.peer_may_know_of_users()
         receiver.stream_opened(hello.source, hello.introduction)
         await response.prepare(request)  # now the peer may send
         if close_reason := await self._serve_stream(frames, hello):
@@ -283,6 +293,12 @@ class _FrameParser:
                     f"{hello.source:x} to {hello.target:x}"
                 )
             self._deliver(message)
+
+
+def _is_from_browser(headers: Mapping[str, str]) -> bool:
+    """Return whether a web page may have caused a request. ``Host`` cannot tell, since proxies rewrite it."""
+    is_named_browser = headers.get("User-Agent", "").startswith("Mozilla/")
+    return is_named_browser or any(name in headers for name in BROWSER_HEADERS)
 
 
 def _json_response(value: object) -> web.Response:

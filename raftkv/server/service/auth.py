@@ -22,6 +22,7 @@ from raftkv.errors import (
     InvalidAuthManagement,
     InvalidRequest,
     PasswordNotWanted,
+    PasswordTooLong,
     PermissionDenied,
     RoleNotFound,
     UserNotFound,
@@ -41,7 +42,10 @@ T = TypeVar("T")
 
 TOKEN_CHARS: Final = 16
 MAX_PASSWORD_BYTES: Final = 72
-"""bcrypt ignores the bytes of a password beyond this length."""
+"""bcrypt ignores the bytes beyond this length, so a longer password cannot be set.
+
+A login cuts its password here, because a stored hash may be of a longer one.
+"""
 
 BCRYPT_HASH: Final = re.compile(r"\$2[abxy]\$\d\d\$[./A-Za-z0-9]{53}")
 
@@ -124,7 +128,8 @@ class AuthService:
         user = self._auth.users.get(name)
         if user is not None and user.no_password:
             raise PasswordNotWanted
-        secret, hashed = _truncate(password), None if user is None else user.hashed
+        secret = password.encode()[:MAX_PASSWORD_BYTES]
+        hashed = None if user is None else user.hashed
         attempt = (sha256(name.encode()).digest(), secret, hashed)  # a queued check keeps no oversized name
         queue = "" if user is None else name
         if not await self._hashing.check(address(), queue, attempt, partial(self._matches, secret, hashed)):
@@ -256,9 +261,13 @@ class AuthService:
         self._auth.check_root(current_principal())
 
     async def _hash(self, password: str) -> str:
-        """Hash a password in a thread, because bcrypt is slow by design."""
+        """Hash a new password. Raises PasswordTooLong or InvalidRequest if others would match its hash."""
+        if "\N{REPLACEMENT CHARACTER}" in password:  # the decoders put it in place of any invalid bytes
+            raise InvalidRequest("raftkv: the password is not valid UTF-8; convert it, or choose another")
+        if len(password.encode()) > MAX_PASSWORD_BYTES:
+            raise PasswordTooLong
         async with self._hashing.turn(address(), ""):
-            return await self.secrets.hash(_truncate(password), self._cost)
+            return await self.secrets.hash(password.encode(), self._cost)
 
 
 def _is_valid_range(permission: schema.Permission) -> bool:
@@ -293,7 +302,3 @@ def _bcrypt(password: bytes, cost: int) -> str:
 async def _in_thread(call: Callable[..., T], *arguments: Any) -> T:
     """Run a slow function in a thread, so that it does not block the event loop."""
     return await asyncio.to_thread(call, *arguments)  # noqa: TID251 - it touches no node state
-
-
-def _truncate(password: str) -> bytes:
-    return password.encode()[:MAX_PASSWORD_BYTES]

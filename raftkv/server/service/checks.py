@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from raftkv.errors import MessageTooLarge, NotCaughtUp, NotSupportedForLearner, RequestTooLarge
+from raftkv.errors import MessageTooLarge, NotSupportedForLearner, RequestTooLarge
 from raftkv.schema.auth import AuthenticateRequest
 from raftkv.schema.cluster import (
     MemberAddRequest,
@@ -63,9 +63,6 @@ NEEDS_USER: Final = (
 SERVED_BY_LEARNERS = (StatusRequest, SnapshotRequest)
 """Requests that a learner serves like any other member."""
 
-SERVED_WHILE_JOINING = (StatusRequest, HealthCheckRequest)
-"""Requests about the member itself, with which an operator finds out why it does not join."""
-
 MESSAGE_OVERHEAD_BYTES = 512 * 1024
 """Allowance on top of ``--max-request-bytes``; a larger message raises MessageTooLarge."""
 
@@ -103,12 +100,6 @@ def check_learner(node: Node, request: Any) -> None:
         return
     if not (isinstance(request, RangeRequest) and request.serializable):
         raise NotSupportedForLearner(f"{type(request).__name__} on a learner")
-
-
-def check_caught_up(node: Node, request: Any) -> None:
-    """Raise NotCaughtUp if ``node`` is still joining, and ``request`` asks for its own copy of the data."""
-    if node.is_joining and (isinstance(request, SnapshotRequest) or getattr(request, "serializable", False)):
-        raise NotCaughtUp
 
 
 def check_message(request: Any, max_request_bytes: int) -> int:

@@ -27,6 +27,7 @@ from raftkv.schema.cluster import (
     MemberUpdateRequest,
     MemberUpdateResponse,
 )
+from raftkv.server.auth.principal import current_principal
 from raftkv.server.config import check_url, member_id
 from raftkv.server.node.node import Node
 from raftkv.server.service.header import new_header
@@ -99,9 +100,10 @@ class ClusterService:
         """Apply a membership change, waiting for changes in flight, and return all members."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + self._node.config.request_timeout
+        self._check_quorum(kind, member.id)  # without a quorum, the barrier would only time out
+        await self._authorize(kind)
         while True:
-            if self._node.config.strict_reconfig_check:
-                self._check_quorum(kind, member.id)  # each time: the change in flight alters the voters
+            self._check_quorum(kind, member.id)  # each time: the change in flight alters the voters
             try:
                 members = await self._node.change_members(kind, member)
             except LearnerNotReady:
@@ -117,7 +119,19 @@ class ClusterService:
             else:
                 return [_to_api_member(one) for one in members]
 
+    async def _authorize(self, kind: ChangeKind) -> None:
+        """Require the root role in the current state. Unlike a command, a change is not checked later."""
+        try:
+            await self._node.read_barrier()
+        except RequestTimedOut:
+            if kind is ChangeKind.PROMOTE and not self._node.has_leader:
+                raise NoLeader from None  # as in etcd
+            raise
+        self._node.machine.auth.check_root(current_principal())
+
     def _check_quorum(self, kind: ChangeKind, member_id: int) -> None:
+        if not self._node.config.strict_reconfig_check:
+            return
         if kind in (ChangeKind.ADD_VOTER, ChangeKind.ADD_LEARNER):
             check_addition(self._node, is_learner=kind is ChangeKind.ADD_LEARNER)
         elif kind is ChangeKind.PROMOTE:

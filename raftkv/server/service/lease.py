@@ -9,7 +9,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Sequence
 from itertools import repeat, takewhile
 from typing import Any
 
-from raftkv.errors import NotCaughtUp, PermissionDenied, TooManyLeases
+from raftkv.errors import PermissionDenied, TooManyLeases
 from raftkv.schema.lease import (
     LeaseGrantRequest,
     LeaseGrantResponse,
@@ -105,8 +105,6 @@ class LeaseService:
 
     async def keep_alive_once(self, request: LeaseKeepAliveRequest) -> LeaseKeepAliveResponse:
         """Renew one lease. The caller needs write permission on all its keys: see also ``keep_alive``."""
-        if self._node.is_joining:  # it does not know the users yet
-            raise NotCaughtUp
         header = current_header(self._node)
         if self._node.machine.auth.enabled:
             await self._renewals.check(request.ID)
@@ -168,7 +166,7 @@ class LeaseService:
         node = self._node
         async for requests in batches:
             renewed: tuple[LeaseKeepAliveResponse, ...] = ()
-            if len(requests) > 1 and not (node.machine.auth.enabled or node.is_learner or node.is_joining):
+            if len(requests) > 1 and not (node.machine.auth.enabled or node.is_learner):
                 header, leases = current_header(node), [request.ID for request in requests]
                 ttls = await self._renew_all(leases)
                 known = takewhile(lambda ttl: ttl is not None, ttls)

@@ -198,11 +198,9 @@ _ENVELOPE: list[type] = [int, int, int, int, int, str, int]
 # Embedded members share it across threads, which is safe only with the compiled packer.
 _pack = msgpack.packb if msgpack.Packer.__module__ == "msgpack.fallback" else msgpack.Packer().pack
 
-# Bytes that every encoded command of these kinds contains. ``cluster_record_in`` searches for them.
-_LEVEL_TAG, _STORAGE_TAG = (
-    b"".join(map(_pack, (int(kind), *ANONYMOUS)))
-    for kind in (CommandKind.RAISE_LEVEL, CommandKind.RECORD_STORAGE)
-)
+# Bytes that every anonymous command of a kind contains. Scans of the log search for them before they decode.
+_TAGS = {kind: b"".join(map(_pack, (int(kind), *ANONYMOUS))) for kind in CommandKind}
+_LEVEL_TAG, _STORAGE_TAG = _TAGS[CommandKind.RAISE_LEVEL], _TAGS[CommandKind.RECORD_STORAGE]
 _MAX_RECORD_BYTES = 64
 
 
@@ -301,6 +299,13 @@ def cluster_record_in(data: bytes) -> RaiseLevel | RecordStorage | None:
         return None
     request = decode_command(data).request if is_command(data) else None
     return request if isinstance(request, RaiseLevel | RecordStorage) else None
+
+
+def is_anonymous_command(data: bytes, kind: CommandKind) -> bool:
+    """Return whether ``data`` is a command of this kind without a user. Cheap enough to scan a log with."""
+    if data.find(_TAGS[kind], 0, _MAX_RECORD_BYTES) < 0:
+        return False
+    return is_command(data) and type(decode_command(data).request) is _CLASSES[kind]
 
 
 def _unpack_array(data: bytes) -> list[Any]:

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
+import bcrypt
 import pytest
 from aiohttp import web
 from grpclib.client import UnaryUnaryMethod
@@ -136,12 +137,38 @@ async def test_a_malformed_hash_is_refused_and_changes_nothing(port, node, hashe
         assert await working_passwords(port, name) == working
 
 
-async def test_a_password_is_cut_off_after_72_bytes(port, node):
+@pytest.mark.parametrize(
+    ("password", "message"),
+    [
+        ("p" * 73, "bcrypt: password length exceeds 72 bytes"),
+        ("é" * 37, "bcrypt: password length exceeds 72 bytes"),
+        ("пароль".encode("cp1251").decode(errors="surrogateescape"), "not valid UTF-8"),
+    ],
+    ids=["long", "long in bytes", "not UTF-8"],
+)
+async def test_a_password_that_others_would_match_cannot_be_set(port, node, password, message):
     root = (await tokens(port, node))["root"]
-    await post(port, "auth/user/add", {"name": "ann", "password": "p" * 80}, root)
-    for password, works in (("p" * 80, True), ("p" * 72 + "other", True), ("p" * 71, False)):
-        answer = await post(port, "auth/authenticate", {"name": "ann", "password": password})
-        assert ("token" in answer) is works
+    for path, name, working in (("changepw", "stranger", ["s"]), ("add", "ann", [])):
+        answer = await post(port, f"auth/user/{path}", {"name": name, "password": password}, root)
+        assert message in answer["message"]
+        assert await working_passwords(port, name) == working
+
+
+@pytest.mark.parametrize("password", ["p" * 72, "пароль", "🔑"])
+async def test_the_longest_password_and_any_script_can_be_set(port, node, password):
+    root = (await tokens(port, node))["root"]
+    await post(port, "auth/user/add", {"name": "ann", "password": password}, root)
+    for given, works in ((password, True), (password[:-1] + "x", False)):
+        assert ("token" in await post(port, "auth/authenticate", {"name": "ann", "password": given})) is works
+
+
+@pytest.mark.parametrize("password", ["p" * 80, "caf\udce9"], ids=["long", "not UTF-8"])
+async def test_a_stored_password_that_could_not_be_set_today_logs_in(port, node, password):
+    root = (await tokens(port, node))["root"]
+    as_hashed = password.replace("\udce9", "\N{REPLACEMENT CHARACTER}").encode()[:72]
+    hashed = b64encode(bcrypt.hashpw(as_hashed, bcrypt.gensalt(4))).decode()
+    await post(port, "auth/user/add", {"name": "ann", "hashedPassword": hashed}, root)
+    assert "token" in await post(port, "auth/authenticate", {"name": "ann", "password": password})
 
 
 async def test_sync_client_logs_in_again_when_its_token_expires(port: int, node: FakeNode) -> None:

@@ -13,6 +13,8 @@ from raftkv.server.peer.frames import MAX_FRAME_BYTES, frame_header
 from raftkv.server.peer.handshake import OTHER_ORIGIN, STREAM_PATH, Hello
 from raftkv.server.peer.listener import connection_limit
 from raftkv.server.peer.receiver import MAX_STREAMS
+from raftkv.server.peer.rpc import RPC_PATH
+from raftkv.server.peer.snapshots import SNAPSHOT_PATH
 from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
 from raftkv.trace import PeerRefused
 from tests.server.peer.members import CLUSTER, QUICK, TIMEOUT_SECONDS, Member, heartbeat, running
@@ -34,6 +36,50 @@ async def get_version(member: Member) -> bytes:
         return await exchange(member, b"GET /version HTTP/1.0\r\n\r\n")
     except ConnectionError:
         return b""
+
+
+@pytest.mark.parametrize(
+    "header",
+    ["Origin: http://site.example", "Sec-Fetch-Mode: cors", "Accept-Language:", "User-Agent: Mozilla/5.0"],
+)
+async def test_no_route_serves_a_browser(header):
+    name, _, value = header.partition(":")
+    routes = [
+        ("GET", "/members"),
+        ("GET", f"{SNAPSHOT_PATH}1-1?offset=0"),
+        ("POST", RPC_PATH),
+        ("POST", STREAM_PATH),
+    ]
+    one = Member(1)
+    async with running(one):
+        for method, path in routes:
+            async with raw_client(one) as client:
+                await client.send(request(HELLO, method, path, **{name: value.strip()}))
+                assert (await client.response_head()).startswith(b"HTTP/1.1 403 ")
+        assert not one.opened
+
+
+async def test_a_peer_behind_a_proxy_connects():
+    added = {
+        "Host": "proxy.example",
+        "X-Forwarded-For": "192.0.2.1",
+        "Via": "1.1 proxy",
+        "Accept-Encoding": "gzip",
+    }
+    one = Member(1)
+    async with running(one), raw_client(one) as client:
+        await client.send(request(**added))
+        assert (await client.response_head()).startswith(TAKEN)
+
+
+@pytest.mark.parametrize(
+    "has_no_users", [True, False], ids=["without users", "with users, or of release 0.9.8"]
+)
+async def test_a_stream_reports_users_unless_it_rules_them_out(has_no_users):
+    one = Member(1)
+    async with running(one), raw_client(one) as client:
+        await client.begin(HELLO._replace(has_no_users=has_no_users))
+        assert one.handshake.users.are_reported is not has_no_users
 
 
 async def test_version_and_members_are_answered_as_etcd_does() -> None:

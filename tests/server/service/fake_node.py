@@ -65,7 +65,10 @@ class FakeNode:
         self.tokens = SimpleTokens(self.machine, self.config.auth_token_ttl, asyncio.get_running_loop().time)
         self.quota = Quota(self.config.quota_bytes, MEMBER, self.machine, self.propose)
         self.leader = MEMBER
-        self.is_joining, self.has_had_leader, self.is_published = False, True, True
+        self.is_published = True
+        self.catch_up = SimpleNamespace(
+            is_complete=True, is_joining=False, may_have_users=False, is_enabling_auth=False
+        )
         self.term = 2
         self.learners: tuple[int, ...] = ()
         self.other_voters: tuple[int, ...] = ()

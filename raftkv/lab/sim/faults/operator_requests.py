@@ -5,7 +5,7 @@ true. Each request puts a tag in the client URLs of its change, which no check o
 log entry can be recognized.
 
 The faults ``add``, ``promote`` and ``remove`` are *forced* requests. They go to the leader and skip
-``--strict-reconfig-check``, which would refuse most changes during other faults.
+``--strict-reconfig-check`` and the read barrier, which would stop most changes during other faults.
 """
 
 from collections.abc import Sequence
@@ -23,10 +23,12 @@ from raftkv.raft import ChangeKind, Entry, EntryKind, Part, Role
 from raftkv.schema import cluster
 from raftkv.schema.kv import CompactionRequest
 from raftkv.schema.maintenance import MoveLeaderRequest
+from raftkv.server.auth.principal import acting_as
 from raftkv.server.node.node import Node
 from raftkv.server.service.cluster import ClusterService
 from raftkv.server.service.kv import KvService
 from raftkv.server.service.maintenance import MaintenanceService
+from raftkv.server.state.auth import store
 from raftkv.server.state.membership import MemberChange, MemberChangeKind, MemberInfo
 
 UNSAFE = "unsafe request accepted"
@@ -134,7 +136,12 @@ class Operator:
             return False
         # The service gets a stand-in for the node, so that ``_pass_on`` sees each change that it submits.
         config = replace(node.config, strict_reconfig_check=not request.is_forced)
-        proxy = _Intercepted(node, config=config, change_members=partial(self._pass_on, request, node))
+        proxy = _Intercepted(
+            node,
+            config=config,
+            read_barrier=_no_barrier if request.is_forced else node.read_barrier,
+            change_members=partial(self._pass_on, request, node),
+        )
         try:
             # The clock only goes into a new member's id, which ``_pass_on`` replaces.
             service = ClusterService(cast("Node", proxy), lambda: 0.0)
@@ -378,8 +385,17 @@ class _Intercepted:
         return getattr(self._node, name)
 
 
+async def _no_barrier() -> None:
+    """Return at once."""
+
+
 async def _call(service: ClusterService, request: _Request) -> list[cluster.Member]:
     """Call the service's method for a request, and return the members in its response."""
+    with acting_as(lambda: store.MEMBER):  # the workload may enable authentication, and delete root
+        return await _call_method(service, request)
+
+
+async def _call_method(service: ClusterService, request: _Request) -> list[cluster.Member]:
     number, urls = request.target.id, list(request.target.peer_urls)
     match request.change:
         case MemberChangeKind.ADD:
@@ -435,7 +451,6 @@ def _request(driver: Driver, fault: Fault) -> Effect:
 def _forced_change(driver: Driver, fault: Fault) -> Effect:
     """Send a forced change to the leader or, without one, to a follower, which waits for a leader.
 
-    A *forced* change skips ``--strict-reconfig-check``, which would refuse most changes during other faults.
     ``add`` first starts the new member. It is added as a learner, unless the word ``voter`` follows.
     """
     world, change, target = driver.world, fault.kind, fault.words[0]

@@ -21,7 +21,14 @@ from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.held_messages import CHUNK, MESSAGE_KINDS, RPC, HeldMessages
 from raftkv.lab.sim.world.loop import SimLoop
 from raftkv.raft import Message, PeerEvent
-from raftkv.server.node.transport import Connection, Introduction, Receiver, Refusal, SnapshotChunk
+from raftkv.server.node.transport import (
+    Connection,
+    Introduction,
+    KnownUsers,
+    Receiver,
+    Refusal,
+    SnapshotChunk,
+)
 from raftkv.server.peer.codec import decode_message, encode_message
 from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
 
@@ -70,6 +77,7 @@ class SimNetwork:
         self._on_frame = on_frame
         self._receivers: dict[int, Receiver] = {}
         self._introductions: dict[int, Introduction] = {}  # of each member's latest start
+        self._users: dict[int, KnownUsers] = {}  # the same
         self._streams: dict[Link, Introduction] = {}  # the one that opened each link's current stream
         self._peers: dict[int, tuple[int, ...]] = {}
         self._cut: dict[Link, int] = {}  # how many faults have cut each link
@@ -83,6 +91,7 @@ class SimNetwork:
         """Connect a member that has just started."""
         self._receivers[member] = receiver
         self._introductions[member] = receiver.handshake.introduction
+        self._users[member] = receiver.handshake.users
         # The streams to its earlier process are gone.
         self._streams = {
             (source, target): sender for (source, target), sender in self._streams.items() if target != member
@@ -352,6 +361,8 @@ class SimNetwork:
             self.counts["refused"] += 1
             return False
         self._streams[link] = sender
+        if self._users[source].knows_of_users():
+            receiver.handshake.users.peer_may_know_of_users()
         receiver.stream_opened(source, sender)
         return True
 

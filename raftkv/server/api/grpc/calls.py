@@ -182,7 +182,7 @@ class GrpcCalls:
 
         etcd's Go clients give up their watches if either fails with one of etcd's texts, such as "no leader".
         """
-        is_starting = self._node.is_joining or not self._node.has_had_leader
+        is_starting = not self._node.catch_up.is_complete
         ends_watches = route.request in (WatchRequest, AuthenticateRequest)
         if is_starting and ends_watches and isinstance(error, NoLeader | RequestTimedOut):
             return NotCaughtUp()

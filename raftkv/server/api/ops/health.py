@@ -25,6 +25,7 @@ from raftkv.errors import NotCaughtUp, RaftKvError
 from raftkv.schema.json_encode import quote
 from raftkv.schema.kv import RangeRequest
 from raftkv.schema.maintenance import AlarmType
+from raftkv.server.api import gate
 from raftkv.server.api.http import replies
 from raftkv.server.api.http.replies import EndpointHandler, Query
 from raftkv.server.api.status import status_of
@@ -115,7 +116,9 @@ class HealthEndpoints:
                 if name in excluded:
                     continue
                 reason = await self._checks[name]()
-                if (kind, name) == ("readyz", "serializable_read") and self._node.is_joining:
+                if (kind, name) == ("readyz", "serializable_read") and not gate.admits(
+                    self._node, RangeRequest
+                ):
                     reason = status_of(NotCaughtUp()).text  # it refuses such reads, but is alive
                 passed = passed and not reason
                 lines.append(f"[-]{name} failed: {reason}\n" if reason else f"[+]{name} ok\n")

@@ -61,12 +61,12 @@ async def end_of_watch(channel, metadata):
     return caught.value
 
 
-@pytest.mark.parametrize("has_had_leader", [False, True])
-async def test_only_a_member_that_has_had_a_leader_ends_watches_and_logins_with_etcds_texts(
-    channel, node, has_had_leader
+@pytest.mark.parametrize("has_caught_up", [False, True])
+async def test_only_a_member_that_has_caught_up_ends_watches_and_logins_with_etcds_texts(
+    channel, node, has_caught_up
 ):
     """Go clients give up their watches after such a text. etcd accepts no client before its first leader."""
-    node.leader, node.has_had_leader, node.fail_barrier = 0, has_had_leader, RequestTimedOut()
+    node.leader, node.catch_up.is_complete, node.fail_barrier = 0, has_caught_up, RequestTimedOut()
     node.streams.tick(0.0, has_leader=False)  # long ago
     needs_leader = {"hasleader": "true"}
     texts = [(await end_of_watch(channel, needs_leader)).message]
@@ -78,7 +78,7 @@ async def test_only_a_member_that_has_had_a_leader_ends_watches_and_logins_with_
         assert caught.value.status == Status.UNAVAILABLE
         texts.append(caught.value.message)
     etcds = ["etcdserver: no leader", "etcdserver: no leader", "etcdserver: request timed out"]
-    assert texts == (etcds if has_had_leader else [NOT_CAUGHT_UP] * 3)
+    assert texts == (etcds if has_caught_up else [NOT_CAUGHT_UP] * 3)
 
 
 async def test_a_range_stream_may_finish_while_the_member_stops(channel, node):
