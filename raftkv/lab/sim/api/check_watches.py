@@ -222,7 +222,8 @@ class StreamCheck:
         """Whether the user may have become unknown. The stream may then report its progress and end."""
         states = self._since(min(watch.call.before for watch in self._watches.values()))
         was_enabled = any(new.auth.enabled and not old.auth.enabled for new, old in pairwise(states))
-        return was_enabled or (self._stream.wire.has_met_snapshot and may_be_another_user(self._user, states))
+        has_met_snapshot = bool(self._stream.wire.skipped_entries)
+        return was_enabled or (has_met_snapshot and may_be_another_user(self._user, states))
 
     def _check_created(self, response: WatchResponse, revision: int) -> None:
         """Check that the oldest unanswered create request was rightly refused or accepted."""

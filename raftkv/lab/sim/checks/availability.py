@@ -12,7 +12,10 @@ from dataclasses import dataclass
 from math import ceil, inf
 
 from raftkv.errors import NodeStopped, NoLeader, NoSpace, NotLeader, RequestTimedOut, TooManyRequests
+from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.checks.health import Health
+from raftkv.lab.sim.checks.steps.leases import LeaseChecks
+from raftkv.lab.sim.checks.steps.starting import Starts
 from raftkv.lab.sim.scenario import Fault, member_name
 from raftkv.lab.sim.world.calls import ApiCall, ClientStream
 from raftkv.lab.sim.world.events import Listener
@@ -109,7 +112,7 @@ class _Request:
     kind: type
     begun: float
     alone: bool
-    was_joining: bool
+    may_wait_at_gate: bool
     lease_expired: bool = False
 
 
@@ -186,8 +189,9 @@ class Availability(Listener):
             if is_freeing and node.config.quota_backend_bytes > 0:
                 is_idle = False
             alone = is_idle and self._calls_at(member) == 1
+            may_wait_at_gate = self._world.get(Starts).may_delay_reads(member.number)
             self._requests[stream.call] = _Request(
-                member, node, stream, kind, self._world.loop.now, alone, node.is_joining
+                member, node, stream, kind, self._world.loop.now, alone, may_wait_at_gate
             )
 
     def served(self, member: Member, stream: ClientStream) -> None:
@@ -527,7 +531,8 @@ class Availability(Listener):
         is_due = self._world.loop.now - request.begun > self._timeout + SLACK_SECONDS
         if is_due and self._serving_leader(request.member, request.begun - SETTLE_TIMEOUTS * self._timeout):
             return False
-        return leader.node.lessor.seconds_left(lease) <= 0
+        timers = self._world.get(LeaseChecks).get(leader.number)
+        return timers is not None and timers.is_due(lease)
 
     def _check_not_overdue(self, request: _Request, call: ApiCall) -> None:
         """Check the two deadlines of a request that is still open.
@@ -549,7 +554,7 @@ class Availability(Listener):
             self._world.fail("liveness of requests", f"{problem}, {cause}", **call.facts())
         # The number of request timeouts that this kind of request may take.
         waits = WAITS[request.kind]
-        if request.was_joining:
+        if request.may_wait_at_gate:
             waits += 1  # the member first waits until it has caught up
         if node.machine.auth.enabled:
             waits += 2 if call.metadata.token else 1  # a new token and a denial each need a read barrier
@@ -572,7 +577,7 @@ class Availability(Listener):
         is_unavailable = isinstance(error, NoLeader | NotLeader | NodeStopped | NoSpace)
         if isinstance(error, RequestTimedOut):
             # If a snapshot replaces the entry of a write, the member never learns its result.
-            may_have_lost_result = request.kind in WRITES and request.stream.has_met_snapshot
+            may_have_lost_result = request.kind in WRITES and self._has_skipped_entry(request.stream)
             is_unavailable = self._has_deadline(request) and not may_have_lost_result
         # The member had no other work. A few such rejections pass, as a peer's proposal may come in between.
         if isinstance(error, TooManyRequests) and request.alone:
@@ -587,6 +592,16 @@ class Availability(Listener):
                     f"({error}), although it was part of the healthy quorum of {leader}",
                     **call.facts(),
                 )
+
+    def _has_skipped_entry(self, stream: ClientStream) -> bool:
+        """Return whether a snapshot that the member installed during a write contains that write's entry."""
+        call, writes = stream.call, history_of(self._world).writes
+        skipped = (index for indexes in stream.skipped_entries for index in indexes if index > call.floor)
+        commands = (writes[index].command for index in skipped if index in writes)
+        own = [command.request for command in commands if command.request_id.member == call.member]
+        if isinstance(call.request, LeaseGrantRequest):  # the member may choose its id, and raise its TTL
+            return any(isinstance(one, LeaseGrantRequest) and call.request.ID in (0, one.ID) for one in own)
+        return call.request in own
 
     def _serving_leader(self, member: Member, since: float) -> str:
         """Name the leader under which a member has been able to serve since ``since``, or return ""."""

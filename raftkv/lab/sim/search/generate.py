@@ -32,6 +32,7 @@ from raftkv.lab.sim.search.patterns.events import EVENT_PATTERNS
 from raftkv.lab.sim.search.patterns.overlays import (
     as_read,
     with_calls_to_newcomers,
+    with_cold_start,
     with_learner,
     with_long_fault,
     with_operator_requests,
@@ -241,6 +242,8 @@ def _with_overlays(scenario: Scenario, profile: Profile, kinds: list[str]) -> Sc
         scenario = with_learner(scenario)
     if "operator" in kinds and not profile.damage:
         scenario = with_operator_requests(scenario)
+    if "crash" in kinds and "long fault" not in kinds and profile.aim is None:
+        scenario = with_cold_start(scenario)
     return with_calls_to_newcomers(scenario)
 
 

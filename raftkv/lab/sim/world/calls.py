@@ -99,8 +99,8 @@ class ClientStream:
         """The requests that have reached the member's machine."""
         self.unread = 0
         """The responses that the member has sent, and of which it does not know yet that they were read."""
-        self.has_met_snapshot = False
-        """Whether the member has installed a leader's snapshot while it served this stream."""
+        self.skipped_entries: list[range] = []
+        """For each snapshot that the member installed during this call, the indexes that it did not apply."""
         self.wake_member: Callable[[], object] = lambda: None
         """Called when a request has arrived, or the window has opened again."""
         self._loop = loop

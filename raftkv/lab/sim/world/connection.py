@@ -201,7 +201,7 @@ class Connection:
     def _installed(self, snapshot: Snapshot) -> None:
         self._tokens_lost_up_to = max(self._tokens_lost_up_to, snapshot.index)
         for call in self._open.values():
-            call.client.has_met_snapshot = True
+            call.client.skipped_entries.append(range(self._node.applied_index + 1, snapshot.index + 1))
 
     # ---------------------------------------------------------------- the server's ``StreamConnection``
 

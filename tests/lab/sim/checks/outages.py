@@ -11,8 +11,8 @@ ISOLATE_N3 = "cut n3>n1 n3>n2 n1>n3 n2>n3"
 
 @pytest.fixture(autouse=True)
 def without_step_checks(monkeypatch):
-    """The step checks would find several of these bugs first."""
-    monkeypatch.setattr("raftkv.lab.sim.run.StepChecks.recovered", lambda *_: None)
+    """The step checks would find several of these bugs first. They still keep their records."""
+    monkeypatch.setattr("raftkv.lab.sim.checks.steps.base.StepCheck.fail", lambda *_, **__: None)
 
 
 def run(lines, apply=None):

@@ -96,14 +96,14 @@ BUGS = [
     ("call options", ISOLATED, routes, "_with_timeout", "asyncio.timeout(seconds)", "asyncio.timeout(0.1)"),
     ("call options", ISOLATED, Routes, "_checked", "raise NoLeader", "pass"),
     ("call options", ISOLATED, OpenStreams, "tick", "if stream.needs_leader", "if False"),
-    ("call options", TOKEN_WITHOUT_LEADER, Routes, "_catch_up", "limit, leader_scope", "limit"),
+    ("call options", TOKEN_WITHOUT_LEADER, Routes, "_pass_barrier", "if needs_leader", "if False"),
     ("call status", ISOLATED, Routes, "_checked", "raise NoLeader", "raise RaftKvError"),
     ("model response", RENEWALS, LeaseService, "keep_alive_batches", "node.machine.auth.enabled", "False"),
     ("model response", RENEWALS, AuthService, "_check_password", "raise AuthFailed", "pass"),
     ("model response", LEARNER, Routes, "_needs_no_check", " or node.is_learner", ""),
     ("model response", UNCOMMITTED_PROMOTION, Node, "is_learner", "self.status()", "self.applier.applied"),
     ("model response", OPTIONS, kv, "check_proposal", "raise RequestTooLarge", "pass"),
-    ("model token", NEW_TOKEN, Routes, "_catch_up", "await self._node.read_barrier()", "pass"),
+    ("model token", NEW_TOKEN, Routes, "_pass_barrier", "await self._node.read_barrier()", "pass"),
     ("model token", OLD_TOKEN, AuthStore, "_change_password", "self._revoke_tokens(request.name)", "pass"),
     ("model token", IDLE_TOKEN, SimpleTokens, "principal_of", "now + self._ttl", "now + 60"),
     ("model watch", OPTIONS, WatchStream, "_tick", "-> None:", "-> None:\n    return"),
@@ -126,7 +126,12 @@ STREAMS = api(
     "at 1.6 c1 via n1 auth-enable",
     "at 2 c1 via n1 put key=b as=root",
 )
-SHORT_ISOLATION = api("at 1 c3 via n3 watch key=a require-leader", "at 1.1 isolate n3 both for 1.6", end=4)
+SHORT_ISOLATION = api(
+    "at 1 c2 via n3 range key=a",
+    "at 1 c3 via n3 watch key=a require-leader",
+    "at 1.1 isolate n3 both for 1.6",
+    end=4,
+)
 FULL = api("option streams 4", *(f"at {n / 2} c{n} via n1 watch key=a" for n in range(2, 7)))
 ANONYMOUS_STREAMS = api(
     "at 0.95 c2 via n2 watch key=a", "at 0.95 c2 via n2 observe", *USERS, "at 2 c1 via n1 put key=a as=root"

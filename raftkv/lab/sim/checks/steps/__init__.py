@@ -4,10 +4,21 @@ A history checker sees a bug only once a client is harmed, which often needs fur
 nothing and draw no random numbers, and therefore do not change a run.
 """
 
-from raftkv.lab.sim.checks.steps import apply, calls, duties, housekeeping, leases, reads, recovery, watch
+from raftkv.lab.sim.checks.steps import (
+    apply,
+    calls,
+    duties,
+    housekeeping,
+    leases,
+    reads,
+    recovery,
+    starting,
+    watch,
+)
 
 STEP_CHECKS = (
     apply.ApplyCheck,
+    starting.StartCheck,
     calls.CallOptionsCheck,
     calls.CallErrorCheck,
     reads.ReadCheck,

@@ -9,19 +9,18 @@ from raftkv import errors
 from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.api.model import READ, State, may_be_another_user, outcome
 from raftkv.lab.sim.checks.steps.base import StepCheck
+from raftkv.lab.sim.checks.steps.starting import StartCheck, Starts
 from raftkv.lab.sim.world.calls import ApiCall, ClientStream
 from raftkv.lab.sim.world.handlers import on
 from raftkv.lab.sim.world.wire import UNARY_METHODS, DeadlineExceeded, InternalError
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import NO_NODE
-from raftkv.schema.auth import AuthenticateRequest
 from raftkv.schema.election import LeaderRequest
-from raftkv.schema.kv import RangeRequest, TxnRequest
+from raftkv.schema.kv import RangeRequest
 from raftkv.schema.lease import LeaseKeepAliveRequest
 from raftkv.schema.maintenance import SnapshotRequest
 from raftkv.schema.methods import BLOCKING_REQUESTS
 from raftkv.schema.watch import WatchRequest
-from raftkv.server.node.tasks.publisher import is_published
 
 OPTIONS = "call options"
 STATUS = "call status"
@@ -36,9 +35,6 @@ ROUNDING_SECONDS = 2e-5
 
 SLOW_TO_CANCEL = (*BLOCKING_REQUESTS, SnapshotRequest)
 """Calls that first remove their key from a queue, or their file from a disk that may hang."""
-
-
-READ_THE_STORE = (RangeRequest, TxnRequest, SnapshotRequest, WatchRequest)
 
 
 @dataclass(slots=True)
@@ -140,7 +136,7 @@ class CallErrorCheck(StepCheck):
     """Requires a reason for the error that ends a stream, since its client simply opens another one.
 
     The errors of a member that is stopping, has not caught up or has too many streams are judged for unary
-    calls too. So is the absence of such an error on a member that has yet to join.
+    calls too.
     """
 
     def start(self) -> None:
@@ -149,9 +145,7 @@ class CallErrorCheck(StepCheck):
         self._led_at = self.probe.local_time()  # the last tick with a leader
         self._long_leaderless_at = -inf  # when the member was last leaderless for too long
         self._crowded_at = -inf  # when the member last had more streams than it allows
-        self._began_outside = self.node.member_id not in self.node.status().configuration.members
-        self._committed_at_start = self.committed.end
-        self._has_had_leader = False
+        self._start = self.other(StartCheck)
         self._early: set[ClientStream] = set()  # the open calls that arrived before the member had caught up
         self._just_closed: list[int] = [0] * SLACK_TICKS  # streams by tick; the member may still count them
         self._refused_renewals = self.world.get(_RefusedRenewals)
@@ -166,9 +160,6 @@ class CallErrorCheck(StepCheck):
         if self.node.has_leader:
             self._led_at = self.probe.local_time()
 
-    def leader_changed(self, leader: int, term: int) -> None:
-        self._has_had_leader |= leader != NO_NODE
-
     def _note_leaderless_time(self) -> None:
         now, limit = self.probe.local_time(), LEADERLESS_TIMEOUTS * self.node.config.election_timeout / 1000
         if now - self._led_at >= limit - ROUNDING_SECONDS:
@@ -176,9 +167,7 @@ class CallErrorCheck(StepCheck):
 
     def _opened(self, stream: ClientStream) -> None:
         """Begin to follow a stream, and note whether the member now has too many."""
-        node, may_end_watches = self.node, isinstance(stream.call.request, WatchRequest | AuthenticateRequest)
-        is_joining = self._began_outside and not is_published(node.config, node.member_id, node.machine)
-        if is_joining or (may_end_watches and not self._has_had_leader):
+        if not self._start.has_caught_up:
             self._early.add(stream)
         # A streaming method counts as a stream even if the client uses it for a single request.
         if not stream.is_unary or type(stream.call.request) not in UNARY_METHODS:
@@ -190,17 +179,6 @@ class CallErrorCheck(StepCheck):
         if stream in self._idle_since:
             self._idle_since[stream] = self.probe.local_time()
             self._has_responded.add(stream)
-        if stream in self._early and isinstance(stream.call.request, READ_THE_STORE):
-            self._check_has_joined(stream)
-
-    def _check_has_joined(self, stream: ClientStream) -> None:
-        """Fail if a new member answers from a store that lacks what was committed before its start."""
-        applied = self.node.applier.applied
-        is_added = self.node.member_id in (*applied.configuration.members, *applied.configuration.removed)
-        if self._began_outside and not is_added and applied.index < self._committed_at_start:
-            self.fail(
-                STATUS, "answered from its store before it had joined the cluster", **stream.call.facts()
-            )
 
     def _closed(self, stream: ClientStream) -> None:
         """Check the error with which a call has ended, and stop following it."""
@@ -224,7 +202,7 @@ class CallErrorCheck(StepCheck):
         if isinstance(error, errors.NodeStopped):
             return "" if self.probe.is_stopping else "it was not stopping"
         if isinstance(error, errors.NotCaughtUp):
-            return "" if stream in self._early else "it had caught up"
+            return self._objection_to_gate(stream)
         if isinstance(error, errors.TooManyStreams):
             is_true = self._crowded_at >= call.clock_before and stream not in self._has_responded
             return "" if is_true else "it had room for the stream"
@@ -245,6 +223,14 @@ class CallErrorCheck(StepCheck):
             return ""  # the answer to one request, which ``CallCheck`` judges
         return "" if type(error) in self._allowed_errors(stream) else "the model has no reason for that"
 
+    def _objection_to_gate(self, stream: ClientStream) -> str:
+        """Say why the member had no cause to refuse a call because it had not caught up, or return ""."""
+        if stream not in self._early:
+            return "it had caught up"
+        has_reason = self._start.began_outside or self.world.get(Starts).may_have_users
+        is_read = isinstance(stream.call.request, RangeRequest)
+        return "it is no new member, and there are no users" if is_read and not has_reason else ""
+
     def _allowed_errors(self, stream: ClientStream) -> set[object]:
         """Return the errors for which the states and events during a stream give a reason."""
         call = stream.call
@@ -252,7 +238,7 @@ class CallErrorCheck(StepCheck):
         allowed = _errors_in_model(stream, states, has_responded=stream in self._has_responded)
         if isinstance(call.request, LeaseKeepAliveRequest):
             allowed |= self._refused_renewals.errors_since(call.begun)
-        elif stream.has_met_snapshot and may_be_another_user(call.user, states):
+        elif stream.skipped_entries and may_be_another_user(call.user, states):
             allowed.add(errors.LoginRequired)
         return allowed
 

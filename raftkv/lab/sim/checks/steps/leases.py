@@ -14,6 +14,7 @@ from raftkv.lab.sim.api.model import Lease
 from raftkv.lab.sim.api.record import LeaseAnswers
 from raftkv.lab.sim.checks.steps.base import StepCheck
 from raftkv.lab.sim.checks.steps.reads import Arrival, ReadCheck
+from raftkv.lab.sim.world.world import World
 from raftkv.raft import Entry, EntryKind, Role, Snapshot
 from raftkv.schema.lease import LeaseKeepAliveRequest, LeaseTimeToLiveRequest
 from raftkv.schema.maintenance import AlarmType
@@ -59,6 +60,13 @@ class _Timer:
     lag: float = 0.0  # the seconds by which its countdown has fallen behind in consecutive healthy ticks
 
 
+class LeaseChecks(dict[int, "LeaseCheck"]):
+    """The check of each member's latest incarnation."""
+
+    def __init__(self, _world: World) -> None:
+        super().__init__()
+
+
 class LeaseCheck(StepCheck):
     """Keeps its own timers while one incarnation leads, and compares the lessor's decisions with them."""
 
@@ -74,6 +82,14 @@ class LeaseCheck(StepCheck):
         intercept(lessor, "keep_alive", self._keep_alive)
         intercept(lessor, "keep_alive_batch", self._keep_alive_batch)
         intercept(lessor, "time_to_live", self._time_to_live)
+        self.world.get(LeaseChecks)[self.member.number] = self
+
+    def is_due(self, lease: int) -> bool:
+        """Return whether this member, as the leader, may consider a lease expired by now."""
+        timer = self._timers.get(lease)
+        if timer is None:
+            return False
+        return timer.expired or self.probe.local_time() >= timer.since + timer.seconds + timer.grace
 
     def _leading_term(self) -> int:
         status = self.node.status()

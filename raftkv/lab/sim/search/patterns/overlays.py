@@ -1,4 +1,4 @@
-"""Patterns that rework a whole scenario: a single long fault, an operator's requests, and new members."""
+"""Patterns that rework a whole scenario: a long fault, an operator's requests, and starting members."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -31,6 +31,20 @@ READS = ("get", "past", "scan", "list", "range", "ttl", "keepalive", "renew", "w
 
 NEWCOMER_VERBS = ("range", "put", "txn", "keepalive", "renew", "status")
 NEWCOMER_CLIENTS = ("c180", "c181", "c183", "c184", "c186", "c187")
+
+COLD_START_SHARE = 0.3
+"""The fraction of ``api`` scenarios with crashes in which one member starts alone after a power cut."""
+
+COLD_START_CLIENT, FIRST_STRANGER = "c189", 190
+
+ENABLING_AUTH = ("user-add name=root password=p1", "user-grant user=root role=root", "auth-enable")
+
+STRANGERS_REQUESTS = (
+    "range key=%00 range_end=%00 serializable=true",
+    "watch key=%00 range_end=%00 start_revision=1",
+    "leases",
+    "backup",
+)
 
 DURING_FAULT_SHARE = 0.5
 """The fraction of an operator's bursts of requests that begin together with another fault."""
@@ -162,6 +176,43 @@ def with_calls_to_newcomers(scenario: Scenario) -> Scenario:
             for client in NEWCOMER_CLIENTS:
                 operations.append(Operation(at, client, newcomer, random.choice(requests)))
     return replace(scenario, operations=tuple(sorted(operations, key=lambda operation: operation.at)))
+
+
+def with_cold_start(scenario: Scenario) -> Scenario:
+    """Sometimes kill all members, start one before the others, and send it requests without a login.
+
+    If the scenario has users, authentication is enabled just before. The member that starts first may have
+    been killed before that.
+    """
+    random = Random(f"{scenario.seed}:cold start")
+    if scenario.workload not in API_WORKLOADS or random.random() >= COLD_START_SHARE:
+        return scenario
+    names = [f"n{number}" for number in range(1, scenario.nodes + 1)]
+    random.shuffle(names)
+    first, *others = names
+    at = random.uniform(0.1, 0.6) * scenario.safety_end
+    power_cut = at + random.choice((0.1, 0.3))
+    first_start = power_cut + 0.2
+    later_start = first_start + random.uniform(0.2, 2)
+    events = [(random.choice((at - 0.2, power_cut, power_cut)), "kill", first), (first_start, "start", first)]
+    for name in others:
+        events += [(power_cut, "kill", name), (later_start, "start", name)]
+    faults = [Fault(round(time, 3), kind, (name,)) for time, kind, name in events]
+
+    has_users = any(operation.words[0] == "auth-enable" for operation in scenario.operations)
+    last_writes = ["put key=a value=last", *(("auth-disable", *ENABLING_AUTH) if has_users else ())]
+    operations = [
+        Operation(round(at, 3), COLD_START_CLIENT, names[-1], (*line.split(), "as=root"))
+        for line in last_writes
+    ]
+    for client, line in enumerate(STRANGERS_REQUESTS, FIRST_STRANGER):
+        asked_at = round(random.uniform(first_start + 0.1, later_start + 0.5), 3)
+        operations.append(Operation(asked_at, f"c{client}", first, tuple(line.split())))
+    return replace(
+        scenario,
+        faults=tuple(sorted([*scenario.faults, *faults], key=lambda fault: fault.at)),
+        operations=tuple(sorted([*scenario.operations, *operations], key=lambda operation: operation.at)),
+    )
 
 
 def with_operator_requests(scenario: Scenario) -> Scenario:
