@@ -34,7 +34,7 @@ def uncommitted_is_shown(patch: Patch) -> None:
     def deliver_unless_shown(self: Watches, watcher: Watcher, changes: EventBatch) -> None:
         shown = _shown_early(self).get(watcher)
         if others := [version for version in changes.versions if version[MOD] != shown]:
-            deliver(self, watcher, EventBatch(others[-1][MOD], others))
+            deliver(self, watcher, EventBatch(others[-1][MOD], others, changes.previous))
 
     def is_up_to_date_unless_ahead(self: WatchStream, watch: Watch) -> bool:
         """Keep a progress notification from going back behind an event that was shown early."""
@@ -88,7 +88,8 @@ def _show(watches: Watches, versions: list[Version]) -> None:
                 by_watcher.setdefault(watcher, []).append(version)
     for watcher, watched in by_watcher.items():
         revision = watched[0][MOD]  # the mod_revision, which all of them share
-        changes = EventBatch(revision, watcher.select(watched))
+        previous = {id(version): watches._store.previous(version) for version in watched}
+        changes = EventBatch(revision, watcher.select(watched), previous)
         is_due = watcher.synced and watcher.next_revision <= revision
         # ``select`` has applied the watcher's filters, and ``take`` says whether it accepts the batch.
         if is_due and changes.versions and watcher.take(changes):

@@ -7,7 +7,6 @@ from typing import Final, Literal
 from raftkv.schema.size import encoded_size
 from raftkv.schema.watch import Event, WatchResponse
 from raftkv.server.service.watch_replies import FragmentSizes, WatchReply
-from raftkv.server.state.mvcc.store import Store
 
 MAX_HEAD_BYTES = 128
 """A response without its events takes fewer protobuf bytes than this."""
@@ -28,21 +27,19 @@ Piece = bytes | Literal["pause", "fragment end", "reply end"]
 EncodeEvents = Callable[[list[Event]], bytes]
 
 
-def pieces_of(
-    reply: WatchReply, encode: EncodeEvents, store: Callable[[], Store], limit: int
-) -> Iterable[Piece]:
+def pieces_of(reply: WatchReply, encode: EncodeEvents, limit: int) -> Iterable[Piece]:
     """Return a reply's encoded events. If it may be split, each fragment stays below ``limit`` bytes."""
     changes = reply.changes
     assert changes is not None, "a reply without events"
     if not changes.is_shared:
         sizes = FragmentSizes(encoded_size(reply.response), limit) if reply.fragment else None
-        pieces = _encode_in_pieces(reply.events(store), encode, sizes)
+        pieces = _encode_in_pieces(reply.events(), encode, sizes)
         # Measuring the events for fragments is slow, so a queue of such replies must not run in one go.
         return chain([PAUSE], pieces) if reply.fragment else pieces
     form = encode, reply.prev_kv, reply.fragment
     if (shared := changes.encodings.get(form)) is None:
         sizes = FragmentSizes(MAX_HEAD_BYTES, limit) if reply.fragment else None
-        shared = changes.encodings[form] = _Shared(_encode_in_pieces(reply.events(store), encode, sizes))
+        shared = changes.encodings[form] = _Shared(_encode_in_pieces(reply.events(), encode, sizes))
     return shared
 
 

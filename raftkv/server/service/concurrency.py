@@ -101,7 +101,7 @@ class Events:
                     if reply.response.canceled:
                         raise error_of(reply.response)
                     header = header_of(reply.response)
-                    for count, event in enumerate(reply.events(lambda: self._node.machine.store), 1):
+                    for count, event in enumerate(reply.events(), 1):
                         yield header, event
                         if count % SLICE_KEYS == 0:  # one revision may have a million events
                             await self._node.scheduler.next()

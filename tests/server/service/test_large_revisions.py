@@ -3,7 +3,7 @@
 import asyncio
 import gc
 import weakref
-from itertools import pairwise, zip_longest
+from itertools import count, pairwise, zip_longest
 from unittest.mock import Mock, call
 
 import pytest
@@ -62,12 +62,12 @@ async def deletion_for(client, node, *options):
     return [await client.take() for _ in options]
 
 
-def grpc_pieces(node, reply):
-    return WatchMessages(lambda: node.machine.store, LIMIT).messages([reply])
+def grpc_pieces(reply):
+    return WatchMessages(LIMIT).messages([reply])
 
 
-def json_pieces(node, reply):
-    return WatchJson(lambda: node.machine.store, LIMIT).lines([reply])
+def json_pieces(reply):
+    return WatchJson(LIMIT).lines([reply])
 
 
 # ---------------------------------------------------------------- encoding
@@ -76,11 +76,11 @@ def json_pieces(node, reply):
 async def test_each_form_of_a_large_revision_is_encoded_once_and_arrives_whole(client, node, built):
     forms = [{"prev_kv": one, "fragment": other} for one in (False, True) for other in (False, True)]
     replies = await deletion_for(client, node, *forms * 2)
-    expected = [list(reply.events(lambda: node.machine.store)) for reply in replies]
+    expected = [list(reply.events()) for reply in replies]
     built.clear()
     for send in (over_grpc, over_json):
         for watch_id, reply in enumerate(replies):
-            *fragments, last = responses = send(lambda: node.machine.store, LIMIT, reply)
+            *fragments, last = responses = send(LIMIT, reply)
             assert [event for one in responses for event in one.events] == expected[watch_id]
             assert {one.watch_id for one in responses} == {watch_id}
             assert bool(fragments) == reply.fragment
@@ -92,7 +92,7 @@ async def test_each_form_of_a_large_revision_is_encoded_once_and_arrives_whole(c
 @pytest.mark.parametrize("fragment", [False, True])
 async def test_all_watchers_together_encode_one_piece_between_pauses(client, node, built, pieces, fragment):
     def until_each_pause(reply):
-        yield from (None for piece in pieces(node, reply) if not piece)
+        yield from (None for piece in pieces(reply) if not piece)
 
     replies = await deletion_for(client, node, *[{"fragment": fragment}] * 5)
     counts = [0, *(len(built) for _ in zip_longest(*map(until_each_pause, replies))), len(built)]
@@ -103,26 +103,29 @@ async def test_all_watchers_together_encode_one_piece_between_pauses(client, nod
 @pytest.mark.parametrize(("pieces", "send"), [(grpc_pieces, over_grpc), (json_pieces, over_json)])
 async def test_a_watcher_that_leaves_halfway_takes_nothing_from_the_others(client, node, pieces, send):
     first, second = await deletion_for(client, node, {}, {})
-    leaving = pieces(node, first)
+    leaving = pieces(first)
     next(leaving)
     leaving.close()
-    (response,) = send(lambda: node.machine.store, LIMIT, second)
+    (response,) = send(LIMIT, second)
     assert len(response.events) == KEYS
 
 
 @pytest.mark.parametrize("send", [over_grpc, over_json])
 @pytest.mark.parametrize("fragment", [False, True])
-async def test_a_failed_encoding_fails_for_every_watcher(client, node, built, send, fragment):
-    def store():
-        if len(built) > PIECE_EVENTS:
-            raise MemoryError
-        return node.machine.store
+async def test_a_failed_encoding_fails_for_every_watcher(client, node, send, fragment, monkeypatch):
+    build, built = watch_replies.to_event, count()
 
+    def build_until_memory_ends(*arguments):
+        if next(built) > PIECE_EVENTS:
+            raise MemoryError
+        return build(*arguments)
+
+    monkeypatch.setattr(watch_replies, "to_event", build_until_memory_ends)
     first, second = await deletion_for(client, node, *[{"prev_kv": True, "fragment": fragment}] * 2)
     with pytest.raises(MemoryError):
-        send(store, LIMIT, first)
+        send(LIMIT, first)
     with pytest.raises(RuntimeError):
-        send(store, LIMIT, second)
+        send(LIMIT, second)
 
 
 # ---------------------------------------------------------------- memory
@@ -130,7 +133,7 @@ async def test_a_failed_encoding_fails_for_every_watcher(client, node, built, se
 
 async def test_an_abandoned_encoding_is_freed_without_the_garbage_collector(client, node):
     replies = await deletion_for(client, node, {}, {})
-    next(grpc_pieces(node, replies[0]))
+    next(grpc_pieces(replies[0]))
     (encoding,) = replies[0].changes.encodings.values()
     unfinished = weakref.ref(encoding._source)
     gc.disable()

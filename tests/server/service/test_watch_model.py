@@ -140,7 +140,7 @@ class Scenario:
     async def take(self) -> None:
         """Read and check replies until cancelled."""
         while True:
-            self.check((await self.client.take()).message(self.node.machine.store))
+            self.check((await self.client.take()).message())
 
     def check(self, reply: WatchResponse) -> None:
         assert reply.header is not None

@@ -53,7 +53,7 @@ class Client:
 
     async def reply(self) -> WatchResponse:
         async with asyncio.timeout(5):
-            return (await self.take()).message(self._node.machine.store)
+            return (await self.take()).message()
 
     async def replies(self, count: int) -> list[WatchResponse]:
         return [await self.reply() for _ in range(count)]

@@ -86,7 +86,7 @@ class GrpcCalls:
         self._max_parts = max(protobuf.MAX_PARTS, PARTS_PER_OPERATION * node.config.max_txn_ops)
         self._decoder = RequestDecoder(node.scheduler, budgets.calls, self._max_parts)
         self._long_responses = LongResponses(node.scheduler, self._write_seconds)
-        self.watch_messages = WatchMessages(lambda: node.machine.store, self._limit)
+        self.watch_messages = WatchMessages(self._limit)
         self.methods = routes.by_grpc_path
         self._services = {path.split("/")[1] for path in self.methods}
 

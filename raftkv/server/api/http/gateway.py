@@ -78,7 +78,7 @@ class JsonGateway:
         self._body_limit = 2 * self._message_limit
         max_parts = max(MAX_PARTS, PARTS_PER_OPERATION * node.config.max_txn_ops)
         self._decoder = RequestDecoder(node.scheduler, budgets.calls, max_parts)
-        watch_json = WatchJson(lambda: node.machine.store, self._message_limit)
+        watch_json = WatchJson(self._message_limit)
         self._duplex = DuplexCalls(
             node,
             self._calls,

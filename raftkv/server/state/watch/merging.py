@@ -7,7 +7,7 @@ all of them. So a hundred revisions in one reply cost little more than one.
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
+from typing import Generic, TypeAlias, TypeVar
 
 from raftkv.server.state.mvcc.versions import Version
 
@@ -16,6 +16,9 @@ MAX_MERGED_BYTES = 45 * 1024
 
 The JSON of such a reply stays below 64 KiB, the longest line that many readers accept by default.
 """
+
+Previous: TypeAlias = dict[int, Version | None]
+"""The version that each change replaced, by the change's ``id``. The owner keeps the changes alive."""
 
 Group = TypeVar("Group")
 """The watchers of one range."""
@@ -27,12 +30,13 @@ class Round(Generic[Group]):
 
     All replies of a round are delivered before the next round begins. Between two rounds, one progress
     notification can therefore cover all watches of a stream. ``sizes`` has the estimated bytes of each
-    reply.
+    reply. ``previous`` has only the groups in which a watcher wants previous values.
     """
 
     first_revision: int
     changes: dict[Group, list[Version]] = field(default_factory=lambda: defaultdict(list))
     sizes: dict[Group, int] = field(default_factory=lambda: defaultdict(int))
+    previous: dict[Group, Previous] = field(default_factory=dict)
 
     def has_room_for(self, later: "Round[Group]") -> bool:
         """Return whether no reply would outgrow ``MAX_MERGED_BYTES``."""
@@ -43,6 +47,8 @@ class Round(Generic[Group]):
         for group, versions in later.changes.items():
             self.changes[group] += versions
             self.sizes[group] += later.sizes[group]
+        for group, previous in later.previous.items():
+            self.previous.setdefault(group, {}).update(previous)
 
 
 def merge(rounds: Iterable[Round[Group]]) -> list[Round[Group]]:

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from raftkv.server.state.mvcc.bounds import Bounds
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.versions import KEY, MOD, SUB, VALUE, Version
+from raftkv.server.state.watch.merging import Previous
 
 MAX_REVISIONS = 1000
 """Revisions per reply, as in etcd. The rest goes into the next reply."""
@@ -22,15 +23,27 @@ class HistoryCursor:
     one with the same history.
     """
 
-    __slots__ = ("_bounds", "_bytes", "_ended", "_found", "_last", "_position", "_revisions")
+    __slots__ = (
+        "_bounds",
+        "_bytes",
+        "_ended",
+        "_found",
+        "_last",
+        "_position",
+        "_prev_kv",
+        "_previous",
+        "_revisions",
+    )
 
-    def __init__(self, bounds: Bounds, revision: int) -> None:
+    def __init__(self, bounds: Bounds, revision: int, *, prev_kv: bool) -> None:
         self._bounds = bounds
+        self._prev_kv = prev_kv
         self._position = (revision, 0)
         self._forget()
 
     def _forget(self) -> None:
         self._found: list[Version] = []
+        self._previous: Previous = {}
         self._last = 0
         self._revisions = 0
         self._bytes = 0
@@ -58,11 +71,11 @@ class HistoryCursor:
             after = max(self._position, (last + 1, 0))  # the watch may start in the future
         inside = [v for v in batch if start <= v[KEY] and (end is None or v[KEY] < end)]
         self._position = after
-        self._keep(select(inside))
+        self._keep(select(inside), store)
         if after[0] > store.revision:
             self._ended = True
 
-    def _keep(self, versions: list[Version]) -> None:
+    def _keep(self, versions: list[Version], store: Store) -> None:
         """Collect changes until a reply is full. The remaining ones are read again later."""
         for version in versions:
             if version[MOD] != self._last:
@@ -74,11 +87,14 @@ class HistoryCursor:
                 self._revisions += 1
             self._found.append(version)
             self._bytes += len(version[KEY]) + len(version[VALUE])
+            if self._prev_kv and (previous := store.previous(version)) is not None:
+                self._previous[id(version)] = previous
+                self._bytes += len(previous[KEY]) + len(previous[VALUE])
 
-    def take(self) -> list[Version]:
-        """Return the whole revisions that are ready to send, or an empty list if more must be read first."""
+    def take(self) -> tuple[list[Version], Previous]:
+        """Return the whole revisions that are ready to send, if any are, and their previous versions."""
         if not self._ended:
-            return []
-        found = self._found
+            return [], {}
+        found = self._found, self._previous
         self._forget()
         return found

@@ -323,7 +323,7 @@ async def test_large_values_are_encoded_in_pieces(kind: str, node: FakeNode) -> 
     for number in range(60):
         await write(node, b"%d" % number, bytes(size))
     service = WatchService(node)  # type: ignore[arg-type]
-    text = WatchJson(lambda: node.machine.store, 2 << 20)
+    text = WatchJson(2 << 20)
     create: Any = WatchCreateRequest(b"\0", b"\0", prev_kv=True, fragment=kind == "fragment")
 
     async def requests() -> AsyncIterator[WatchRequest]:
