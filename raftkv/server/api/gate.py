@@ -44,8 +44,11 @@ OPEN_WITHOUT_USERS: Final = frozenset(
 )
 """Requests that a restarted member serves if nothing suggests that the cluster has users.
 
-Each either goes through the leader, or may be stale at any member.
+Each is either authorized when the member is up to date, or may be stale at any member.
 """
+
+ANSWERED_BY_THE_LEADER: Final = frozenset({LeaseKeepAliveRequest, LeaseTimeToLiveRequest})
+"""Of those, the ones that the leader answers without knowing the caller. Its handshake must come first."""
 
 REPEATED_STREAMS: Final = frozenset({WatchRequest, LeaseKeepAliveRequest, SnapshotRequest})
 """Streams that a client opens at another member if this one refuses them."""
@@ -56,6 +59,8 @@ def admits(node: Node, request: type) -> bool:
     catch_up = node.catch_up
     if catch_up.is_complete or request in OPEN:
         return True
+    if request in ANSWERED_BY_THE_LEADER and not node.has_leader:
+        return False
     return request in OPEN_WITHOUT_USERS and not (catch_up.is_joining or catch_up.may_have_users)
 
 

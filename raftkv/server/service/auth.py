@@ -263,7 +263,7 @@ class AuthService:
     async def _hash(self, password: str) -> str:
         """Hash a new password. Raises PasswordTooLong or InvalidRequest if others would match its hash."""
         if "\N{REPLACEMENT CHARACTER}" in password:  # the decoders put it in place of any invalid bytes
-            raise InvalidRequest("raftkv: the password is not valid UTF-8; convert it, or choose another")
+            raise InvalidRequest("raftkv: the password has U+FFFD, or is not valid UTF-8; choose another")
         if len(password.encode()) > MAX_PASSWORD_BYTES:
             raise PasswordTooLong
         async with self._hashing.turn(address(), ""):

@@ -30,6 +30,7 @@ from raftkv.schema.cluster import (
 from raftkv.server.auth.principal import current_principal
 from raftkv.server.config import check_url, member_id
 from raftkv.server.node.node import Node
+from raftkv.server.service.checks import authorize
 from raftkv.server.service.header import new_header
 from raftkv.server.state.membership import MemberInfo
 
@@ -58,6 +59,7 @@ class ClusterService:
         """
         if request.linearizable:
             await self._node.read_barrier()
+            authorize(self._node, request)  # authentication may have been enabled meanwhile
             members = self._node.machine.membership.members()
         else:
             members = self._node.members()

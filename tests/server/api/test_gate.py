@@ -12,7 +12,12 @@ from raftkv.schema.auth import AuthEnableRequest, AuthUserAddRequest, AuthUserGr
 from raftkv.schema.cluster import MemberListRequest, MemberUpdateRequest
 from raftkv.schema.health import HealthCheckRequest
 from raftkv.schema.kv import PutRequest, RangeRequest, RequestOp, TxnRequest
-from raftkv.schema.lease import LeaseKeepAliveRequest, LeaseLeasesRequest
+from raftkv.schema.lease import (
+    LeaseGrantRequest,
+    LeaseKeepAliveRequest,
+    LeaseLeasesRequest,
+    LeaseTimeToLiveRequest,
+)
 from raftkv.schema.maintenance import HashKVRequest, SnapshotRequest, StatusRequest
 from raftkv.schema.methods import METHODS, Kind
 from raftkv.schema.watch import WatchCreateRequest, WatchRequest
@@ -296,6 +301,22 @@ async def test_a_member_that_missed_all_users_closes_the_gate_when_a_peer_connec
     assert await debug_status(node, "log") == "503"
     with pytest.raises(NotCaughtUp):
         await ask(node, STALE_READ)
+
+
+async def test_calls_that_wait_for_a_leader_get_nothing_from_a_member_that_missed_all_users(founders):
+    await founders.stop(3)
+    await founders.node(1).propose(LeaseGrantRequest(600, 77))
+    await enable_auth(founders)
+    node = await restart_alone(founders, 3)
+    routes = Routes(node, lambda: 0.0)
+    renewal = routes.invoke(
+        route_of(routes, LeaseKeepAliveRequest).once, LeaseKeepAliveRequest(77), options_of({})
+    )
+    calls = (ask(node, LeaseTimeToLiveRequest(77)), ask(node, MemberListRequest(linearizable=True)))
+    outcomes = asyncio.gather(renewal, *calls, return_exceptions=True)
+    await asyncio.sleep(0.01)
+    founders.network.heal()
+    assert [type(outcome) for outcome in await outcomes] == [UserEmpty] * 3
 
 
 @pytest.mark.parametrize(("has_users", "status"), [(False, "200"), (True, "503")])
