@@ -1,8 +1,7 @@
-"""Describes the public surface of whichever raftkv is importable, and compares it with the released one.
+"""Records what the manual of whichever raftkv is importable shows, and compares the code with a record.
 
-A description has three parts, ``python``, ``commands`` and ``network``. Each maps the name of one thing to
-facts about it. Python objects are named by their public import path and never by the module that defines
-them, so code can move as long as the old path still imports.
+A record has three parts, ``python``, ``commands`` and ``network``. Each maps the name of one thing to facts
+about it. Python objects are named by their documented import path, so the code behind it can move.
 """
 
 import argparse
@@ -23,7 +22,6 @@ import grpc
 from prometheus_client.parser import text_string_to_metric_families
 
 import raftkv
-from tests.release import ROOT
 from tests.release.files import cluster
 from tests.release.harness import TIMEOUT_SECONDS, Api, b64, free_urls, key_paths, run
 
@@ -31,15 +29,18 @@ from tests.release.harness import TIMEOUT_SECONDS, Api, b64, free_urls, key_path
 
 EXERCISES = "raftkv.classroom.exercises"
 
+PACKAGE = Path(raftkv.__file__).parent
+MANUAL = PACKAGE.parent / "docs"
+
 EXPORTING_MODULES = (
-    *("client", "lab.checkers", "raft", "testing"),
+    "lab.checkers",
     *(f"classroom.exercises.{name}" for name in ("ex07_crash", "ex08_reads", "ex09_snapshot", "ex10_watch")),
     *(f"classroom.exercises.{name}" for name in ("ex13_tester", "ex14_cluster")),
 )
-"""Modules whose ``__all__`` is public. The names in docs/reference/python.md are recorded too."""
+"""Modules whose whole ``__all__`` is public."""
 
-WHOLE_MODULES = ("client.compare", "client.ops", "errors", "raft.messages", "raft.types", "trace")
-"""Modules whose classes and functions are all public."""
+WHOLE_CLASSES = ("raftkv.client:", "raftkv.raft.core:Raft", "raftkv.testing:")
+"""The classes whose methods are all public. Other members are public if the manual or a task names them."""
 
 OTHER_NAMES = {
     "raftkv.lab.chaos.custom": "Failed Node",
@@ -124,17 +125,6 @@ def attribute_uses(cls, *operations):
     return names
 
 
-def override_is_called(cls, name):
-    """Whether a class calls a subclass's override of ``name``, under that name or one it is copied to."""
-
-    def override(self):
-        raise NotImplementedError
-
-    subclass = type("Subclass", (cls,), {name: override})
-    bound_to = {key for key, value in vars(subclass).items() if inspect.unwrap(value) is override}
-    return bool(bound_to & attribute_uses(cls, "LOAD_ATTR", "LOAD_METHOD"))
-
-
 def describe_default(value):
     """Return a default as text that has no address, module name or hash order in it."""
     if isinstance(value, Enum):
@@ -164,9 +154,8 @@ def describe_member(cls, name):
         return {"value": member.value}
     if inspect.isfunction(member) or inspect.ismethod(member):
         is_base = name != "__init__" and re.fullmatch(r"Raft|\w+Without\w+", cls.__name__)
-        return describe_callable(member) | (
-            {"hook": True} if is_base and override_is_called(cls, name) else {}
-        )
+        is_hook = is_base and name in attribute_uses(cls, "LOAD_ATTR", "LOAD_METHOD")
+        return describe_callable(member) | ({"hook": True} if is_hook else {})
     return {}
 
 
@@ -193,20 +182,31 @@ def describe_object(path):
 
 
 def documented_paths():
-    page = (ROOT / "docs" / "reference" / "python.md").read_text(encoding="utf-8")
+    page = (MANUAL / "reference" / "python.md").read_text(encoding="utf-8")
     for module, section in re.findall(r"^## `(\S+)`(.*?)(?=^## |\Z)", page, re.M | re.S):
         for cell in re.findall(r"^\| (`.*?) \|", section, re.M):
             yield from (f"{module}:{name}" for name in re.findall(r"`(\w+)`", cell))
 
 
+@cache
+def manual_text():
+    """Return the pages of the manual, and what the exercises show to a student."""
+    exercises = (PACKAGE / "classroom" / "exercises").glob("*/*")
+    files = [
+        *MANUAL.rglob("*.md"),
+        *(one for one in exercises if one.name in ("stub.py", "solution.py", "text.md")),
+    ]
+    return "\n".join(file.read_text(encoding="utf-8") for file in sorted(files) if "guide" not in file.parts)
+
+
 def public_paths():
     yield from documented_paths()
+    for module, names in re.findall(
+        r"^from (raftkv\S*) import (\([^)]*|[\w, ]*)", re.sub(r" # .*", "", manual_text()), re.M
+    ):
+        yield from (f"{module}:{name}" for name in re.findall(r"\w+", names))
     for module in EXPORTING_MODULES:
         yield from (f"raftkv.{module}:{name}" for name in import_module(f"raftkv.{module}").__all__)
-    for module in WHOLE_MODULES:
-        for name, value in vars(import_module(f"raftkv.{module}")).items():
-            if getattr(value, "__module__", None) == f"raftkv.{module}" and not name.startswith("_"):
-                yield f"raftkv.{module}:{name}"
     for module, names in OTHER_NAMES.items():
         yield from (f"{module}:{name}" for name in names.split())
     yield from (
@@ -227,9 +227,7 @@ def record_python():
                     if returned not in classes:
                         classes[returned] = f"{path}.{name}->{index}"
                         paths.append(classes[returned])
-    texts = (Path(raftkv.__file__).parent / "classroom" / "exercises").glob("*/*")
-    texts = [path for path in texts if path.name in ("stub.py", "solution.py", "text.md")]
-    taught = set(re.findall(r"[.`](\w+)", "".join(path.read_text(encoding="utf-8") for path in texts)))
+    shown = set(re.findall(r"(?:[.`]|def )(\w+)", manual_text()))
     described = {path: describe_object(path) for path in paths}
     entries = {}
     for path, facts in described.items():
@@ -240,7 +238,10 @@ def record_python():
         entries[path] |= {"bases": bases} if bases else {}
         inherited = [member for base in bases for member in described[base]["members"].items()]
         for name, member in facts["members"].items():
-            if (name, member) not in inherited and ("Raft()" not in path or name in taught):
+            # An alias has another ``__name__``.
+            is_method = getattr(getattr(resolve(path), name, None), "__name__", "") == name
+            is_public = name in shown or (is_method and path.startswith(WHOLE_CLASSES) and "()" not in path)
+            if is_public and (name, member) not in inherited:
                 entries[f"{path} {name}"] = member
     return entries
 
@@ -289,19 +290,6 @@ def python_breaks(released):
 
 
 # ---------------------------------------------------------------- command line
-
-CHANGED_DEFAULTS = (
-    *("raftkv history check --initial", "raftkv history check --model"),
-    *("raftkv sim run --nodes", "raftkv sim replay --nodes", "raftkv sim shrink --nodes"),
-    *("raftkv sim mutants --time", "raftkv sim mutants --shrink"),
-    *("raftkv sim run --jobs", "raftkv sim mutants --jobs"),
-)
-"""Flags that stay, with a new default.
-
-Those of ``history check`` gave wrong verdicts. The default campaign of ``sim`` now varies the cluster size,
-and ``sim mutants`` scores that campaign within its budget. Its ``--shrink`` has the default of 0.1.0 again.
-``--jobs`` uses every core, which gives the results of one job in the same order.
-"""
 
 
 def describe_argument(action):
@@ -376,7 +364,7 @@ def command_breaks(released, current):
     for key, facts in released.items():
         if key not in current:
             yield f"{key}: is gone"
-        elif key not in CHANGED_DEFAULTS:
+        else:
             yield from (f"{key}: {problem}" for problem in argument_breaks(facts, current[key]))
     for key, facts in current.items():
         if key not in released and facts.get("required") and key.rpartition(" ")[0] in released:
