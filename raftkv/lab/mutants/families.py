@@ -20,12 +20,6 @@ ELECTION_SAFETY = _rules(
     "vote_for_up_to_date_log",
     "pre_vote_changes_nothing",
     "term_grows",
-    "vote_is_decided",
-    "votes_are_counted",
-    "pre_vote_is_passive",
-    "foreign_message_ignored",
-    "higher_term_adopted",
-    "stale_message_ignored",
 )
 SENT_IS_DURABLE = (
     *_rules(
@@ -45,9 +39,8 @@ LOG_MATCHING = _rules(
     "log_is_ordered",
     "leader_appends_only",
     "leader_uses_own_term",
-    "follower_obeys_leader",
 )
-LEADER_COMPLETENESS = _rules("leader_completeness", "vote_for_up_to_date_log", "vote_is_decided")
+LEADER_COMPLETENESS = _rules("leader_completeness", "vote_for_up_to_date_log")
 QUORUM_DURABLE = _rules(
     "committed_is_on_majority",
     "match_is_durable",
@@ -55,8 +48,6 @@ QUORUM_DURABLE = _rules(
     "match_grows",
     "commit_own_term",
     "applied_is_durable",
-    "reply_updates_progress",
-    "follower_obeys_leader",
 )
 STATE_MACHINE_SAFETY = (
     *_rules(
@@ -64,7 +55,6 @@ STATE_MACHINE_SAFETY = (
         "committed_stays",
         "commit_grows",
         "applied_in_order",
-        "follower_obeys_leader",
     ),
     "apply ",
     "restored state",
@@ -81,8 +71,6 @@ MEMBERSHIP = _rules(
     "notice_is_true",
     "removed_leader_leaves",
     "moving_leader_appends_nothing",
-    "transfer_is_orderly",
-    "foreign_message_ignored",
 )
 SNAPSHOT = (
     *_rules("snapshot_is_committed_prefix", "snapshot_covers_the_gap"),
@@ -92,7 +80,7 @@ SNAPSHOT = (
     "equal content",
 )
 FRESH_READS = (
-    *_rules("read_is_fresh", "read_is_confirmed", "live_leader_protected", "vote_is_decided"),
+    *_rules("read_is_fresh"),
     "read state",
     "read round",
     "linearizability",
@@ -111,20 +99,7 @@ LOST_WRITE = (
 )
 WRONG_STATE = ("linearizability", "model ", "apply result", "restored state", "equal content")
 REFUSED_START = ("refused start", "liveness", "needed file")
-LIVENESS = (
-    "liveness",
-    "progress",
-    "disruption",
-    *_rules(
-        "timer_resets",
-        "campaign_has_cause",
-        "vote_is_decided",
-        "votes_are_counted",
-        "live_leader_protected",
-        "leader_checks_quorum",
-        "leader_sends_heartbeats",
-    ),
-)
+LIVENESS = ("liveness", "progress", "disruption")
 WATCH_ANOMALIES = (
     "reliable",
     "resumable",

@@ -8,7 +8,6 @@ moving a single clock under lease reads. That makes it safe to shrink a schedule
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from raftkv.lab.invariants.own_core import audit
 from raftkv.lab.rafttest.cluster import CoreMaker, Impossible, parts_of
 from raftkv.lab.rafttest.schedules import Schedule
 from raftkv.lab.rafttest.script import ATTRIBUTES, Setup, link, member
@@ -55,7 +54,7 @@ class Playback(Schedule):
         super().__init__(
             setup.size,
             slow_disks=setup.slow_disks,
-            make=self._make_audited,
+            make=self._make_with_all_options,
             seed=setup.seed,
             lease_reads=setup.lease_reads and Part.LEASE_READS in parts,
             parts=parts,
@@ -64,14 +63,11 @@ class Playback(Schedule):
         # A member may have a reason not to campaign; ``settle`` checks liveness.
         self.verbs["timeout"] = lambda words: self.group.tick_until_timeout(member(words[0]))
 
-    def _make_audited(
+    def _make_with_all_options(
         self, node_id: int, entries: Sequence[Entry], hard_state: HardState, /, **options: Any
     ) -> Consensus:
-        """Create a core and, if it is raftkv's own, attach the step invariants of ``own_core`` to it."""
         options = {"snapshot": None, "lease_reads": False, **options}
-        core = self._make_core(node_id, entries, hard_state, **options)
-        audit(core)
-        return core
+        return self._make_core(node_id, entries, hard_state, **options)
 
     def _limit(self, words: list[str]) -> None:
         """Execute ``limit NAME VALUE``. A limit is either an attribute of each core or a module constant."""

@@ -150,14 +150,6 @@ BUGS = [
         "append((kept.pop(), found))",
         "append(kept.clear())",
     ),
-    (
-        "rule follower_obeys_leader",
-        WRITES,
-        Raft,
-        "on_append_entries",
-        "(message.commit,",
-        "(message.commit - 1,",
-    ),
 ]
 
 

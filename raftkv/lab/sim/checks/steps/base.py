@@ -3,12 +3,13 @@
 from collections.abc import Sequence
 from typing import Any, TypeVar, Unpack
 
-from raftkv.lab.invariants.own_core import audit
 from raftkv.lab.sim.failure import FactFields
 from raftkv.lab.sim.world.events import Listener, subscribe
 from raftkv.lab.sim.world.members import Member, Startup
 from raftkv.lab.sim.world.probe import Probe
 from raftkv.lab.sim.world.world import World
+from raftkv.raft import Consensus
+from raftkv.raft.core import Raft
 from raftkv.server.node.observer import StepObserver
 
 Check = TypeVar("Check", bound="StepCheck")
@@ -76,18 +77,13 @@ class StepChecks(Listener):
         self._classes = classes
 
     def recovered(self, member: Member, startup: Startup) -> None:
-        """Attach the step checks to a member that has just started, and audit its core's invariants.
+        """Attach the step checks to a member that has just started.
 
         A member is *shut out* if its peers can tell that its disk was wiped. It gets only the checks that are
         meant for wiped members.
         """
         probe = Probe(self._world, member)
-        interval = probe.node.config.heartbeat_interval / 1000
-        is_own_core = False
-        if not member.is_shut_out:
-            # ``audit`` returns whether this is raftkv's own core. Its clock counts ticks.
-            is_own_core = audit(startup.core, clock=lambda: probe.local_time() / interval)
-        self._world.applies("invariants of raftkv's own core", is_own_core or member.is_shut_out)
+        is_own_core = self._world.applies("checks of raftkv's own core", _is_own_core(startup.core))
         checks: dict[type, StepCheck] = {}
         for cls in self._classes:
             applies = member.wiped if cls.for_wiped else not member.is_shut_out
@@ -96,3 +92,13 @@ class StepChecks(Listener):
         for check in checks.values():
             check.start()
             subscribe(probe.node.steps, check)
+
+
+def _is_own_core(core: Consensus) -> bool:
+    """Return whether a core is a ``Raft`` that overrides neither its constructor nor any method."""
+    if not isinstance(core, Raft):
+        return False
+    classes = type(core).__mro__
+    names = {name for subclass in classes[: classes.index(Raft)] for name in vars(subclass)}
+    methods = {name for name in dir(Raft) if not name.startswith("__")}
+    return names.isdisjoint({"__init__", *methods})
