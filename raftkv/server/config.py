@@ -1,4 +1,4 @@
-"""A member's configuration, validated before anything is written. Names and defaults are etcd's.
+"""A member's configuration, validated before anything is written.
 
 The ids are derived as in etcd, so that the same flags give the same ids everywhere: a member's id from its
 peer URLs and the cluster token, and the cluster's id from the ids of its initial members.
@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 from raftkv.errors import ConfigError
 from raftkv.server.auth.jwt import parse_token_options
 from raftkv.server.compaction_policy import policy_of
+from raftkv.server.flags import DECLARATIONS, Flags
 from raftkv.server.state.dedup import WINDOW
 from raftkv.text.durations import parse_duration, whole_duration
 from raftkv.text.switches import parse_switch
@@ -38,53 +39,6 @@ DEFAULT_QUOTA_BYTES = 2 * 1024 * 1024 * 1024
 
 MIN_PROGRESS_SECONDS = 0.1
 
-POSITIVE = (
-    "max_request_bytes",
-    "max_txn_ops",
-    "max_concurrent_streams",
-    "max_streams",
-    "max_header_bytes",
-    "max_header_seconds",
-    "max_message_seconds",
-    "max_write_seconds",
-    "max_watch_bytes",
-    "max_watch_queue_bytes",
-    "max_uncommitted_bytes",
-    "max_pending_writes",
-    "max_unfinished_bytes",
-    "max_stream_bytes",
-    "max_backups",
-    "max_calls",
-    "max_waiting_logins",
-    "max_leases",
-    "snapshot_count",
-    "auth_token_ttl",
-    "self_signed_cert_validity",
-)
-"""Fields that must be above 0."""
-
-DEFAULT_IF_EMPTY = frozenset(
-    {
-        "auth_token",
-        "auto_compaction_mode",
-        "auto_compaction_retention",
-        "initial_cluster",
-        "log_format",
-        "log_level",
-        "log_outputs",
-        "tls_min_version",
-    }
-)
-DEFAULT_IF_ZERO = frozenset(
-    {
-        "auth_token_ttl",
-        "experimental_watch_progress_notify_interval",
-        "max_concurrent_streams",
-        "snapshot_count",
-    }
-)
-"""Fields for which an empty value, or 0, means the default. So it does in etcd, except for the tokens."""
-
 ETCD_SPELLINGS = {
     "log_level": {"warn": "warning", "dpanic": "error", "panic": "error", "fatal": "error"},
     "log_format": {"console": "text"},
@@ -101,103 +55,13 @@ LOG_FORMATS = ("text", "json", "zap")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Config:
+class Config(Flags):
     """One member's configuration, with a field for each flag of ``raftkv serve``.
 
     Times are in milliseconds unless the name gives a unit, sizes in bytes, and URLs ``http://host:port``.
     """
 
-    name: str = "default"
-    data_dir: str = ""
-    wal_dir: str = ""
-    listen_client_urls: tuple[str, ...] = ("http://localhost:2379",)
-    listen_client_http_urls: tuple[str, ...] = ()
-    advertise_client_urls: tuple[str, ...] = ("http://localhost:2379",)
-    listen_peer_urls: tuple[str, ...] = ("http://localhost:2380",)
-    initial_advertise_peer_urls: tuple[str, ...] = ("http://localhost:2380",)
-    cert_file: str = ""
-    key_file: str = ""
-    trusted_ca_file: str = ""
-    client_cert_auth: bool = False
-    client_cert_allowed_cn: tuple[str, ...] = ()
-    client_cert_allowed_hostname: tuple[str, ...] = ()
-    client_crl_file: str = ""
-    allow_expired_crl: bool = False
-    auto_tls: bool = False
-    peer_cert_file: str = ""
-    peer_key_file: str = ""
-    peer_client_cert_file: str = ""
-    peer_client_key_file: str = ""
-    peer_trusted_ca_file: str = ""
-    peer_client_cert_auth: bool = False
-    peer_cert_allowed_cn: tuple[str, ...] = ()
-    peer_cert_allowed_hostname: tuple[str, ...] = ()
-    peer_crl_file: str = ""
-    peer_auto_tls: bool = False
-    self_signed_cert_validity: int = 1
-    cipher_suites: tuple[str, ...] = ()
-    tls_min_version: str = "TLS1.2"
-    tls_max_version: str = ""
-    initial_cluster: Mapping[str, tuple[str, ...]] = field(
-        default_factory=lambda: {"default": ("http://localhost:2380",)}
-    )
-    initial_cluster_state: str = "new"
-    initial_cluster_token: str = "etcd-cluster"  # noqa: S105 - a name, no secret
-    force_new_cluster: bool = False
-    unsafe_no_fsync: bool = False
-    heartbeat_interval: int = 100
-    election_timeout: int = 1000
-    max_request_bytes: int = 1_572_864
-    max_txn_ops: int = 128
-    max_concurrent_streams: int = 10_000
-    max_calls: int = 30_000
-    max_streams: int = 20_000
-    max_connections: int = 0
-    max_header_bytes: int = 65_536
-    max_header_seconds: float = 20
-    max_message_seconds: float = 60
-    max_write_seconds: float = 60
-    max_watch_bytes: int = 268_435_456
-    max_watch_queue_bytes: int = 4_194_304
-    max_uncommitted_bytes: int = 134_217_728
-    max_pending_writes: int = 10_000
-    max_unfinished_bytes: int = 268_435_456
-    max_stream_bytes: int = 67_108_864
-    max_backups: int = 4
-    max_waiting_logins: int = 100
-    max_leases: int = 1_000_000
-    grpc_keepalive_min_time: str = "5s"
-    grpc_keepalive_interval: str = "2h"
-    grpc_keepalive_timeout: str = "20s"
-    snapshot_count: int = 100_000
-    quota_backend_bytes: int = 0
-    auto_compaction_mode: str = "periodic"
-    auto_compaction_retention: str = "0"
-    metrics: str = "basic"
-    listen_metrics_urls: tuple[str, ...] = ()
-    cors: tuple[str, ...] = (OWN,)
-    host_whitelist: tuple[str, ...] = (OWN,)
-    enable_raftkv_api: bool = True
-    experimental_watch_progress_notify_interval: str = "10m"
-    experimental_initial_corrupt_check: bool = False
-    experimental_corrupt_check_time: str = "0s"
-    auth_token: str = "simple"  # noqa: S105 - a kind, no secret
-    auth_token_ttl: int = 300
-    bcrypt_cost: int = 10
-    lease_reads: bool = False
-    strict_reconfig_check: bool = True
-    max_learners: int = 1
-    experimental_enable_lease_checkpoint: bool = False
-    experimental_enable_lease_checkpoint_persist: bool = False  # checkpoints are always persisted
-    check_rules: bool = False
-    core: str = ""
-    record_core: str = ""
-    chaos: bool = False
-    chaos_token_file: str = ""
     chaos_token: str = field(default="", repr=False)  # from the environment: ps shows a command line
-    log_level: str = "info"
-    log_format: str = "text"
-    log_outputs: tuple[str, ...] = ("stderr",)
 
     def __post_init__(self) -> None:
         """Raise ConfigError, naming the flag, for an invalid value or combination."""
@@ -225,8 +89,8 @@ class Config:
             raise ConfigError(f"--max-request-bytes {self.max_request_bytes}: at most {MAX_REQUEST_BYTES}")
         if self.max_pending_writes > MAX_PENDING_WRITES:
             raise ConfigError(f"--max-pending-writes {self.max_pending_writes}: at most {MAX_PENDING_WRITES}")
-        for name in POSITIVE:
-            if (value := getattr(self, name)) <= 0:
+        for name, declared in DECLARATIONS.items():
+            if declared.is_positive and (value := getattr(self, name)) <= 0:
                 raise ConfigError(f"--{name.replace('_', '-')} {value}: it must be above 0")
 
     @classmethod
@@ -462,16 +326,9 @@ class Config:
             raise ConfigError(f"--election-timeout {election}: at most {MAX_ELECTION_TIMEOUT_MS} ms")
 
 
-DURATION_UNITS = {
-    **dict.fromkeys(("heartbeat_interval", "election_timeout"), "milliseconds"),
-    **dict.fromkeys(("max_header_seconds", "max_message_seconds", "max_write_seconds"), "seconds"),
-    "auth_token_ttl": "seconds",
-}
-"""Whole-number fields that also take a duration, with the unit of a bare number."""
-
-
 def _means_default(name: str, text: str) -> bool:
-    return (name in DEFAULT_IF_EMPTY and not text) or (name in DEFAULT_IF_ZERO and parse_duration(text) == 0)
+    default_if = DECLARATIONS[name].default_if if name in DECLARATIONS else None
+    return (default_if == "empty" and not text) or (default_if == "zero" and parse_duration(text) == 0)
 
 
 def _parse_field(name: str, text: str) -> object:
@@ -500,7 +357,7 @@ def _parse_number(name: str, text: str) -> int:
         with suppress(ValueError):
             return int(text, base)
     wanted = "a whole number"
-    if unit := DURATION_UNITS.get(name):
+    if unit := DECLARATIONS[name].unit:
         if (duration := whole_duration(text, unit)) is not None:
             return duration
         wanted += f" of {unit}, or a duration such as 2s or 1m30s"

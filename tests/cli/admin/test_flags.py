@@ -37,11 +37,6 @@ def test_lease_grant_takes_a_duration():
     assert build_parser().parse_args(["lease", "grant", "2min"]).ttl == 120
 
 
-def test_serve_flags_match_the_config_fields() -> None:
-    secrets = {"chaos_token"}  # only in the environment, because command lines are public
-    assert {flag.field for flag in FLAGS} == set(Config.__dataclass_fields__) - secrets
-
-
 def test_defaults_in_the_help_match_the_config() -> None:
     values = [flag for flag in FLAGS if "NAME" not in flag.default and not flag.default.startswith("(")]
     shown = {flag.field: flag.default for flag in values}
