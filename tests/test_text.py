@@ -2,7 +2,10 @@
 
 import gzip
 import io
+import locale
 import pickle
+import subprocess
+import sys
 
 import pytest
 
@@ -10,14 +13,13 @@ from raftkv.raft.messages import RequestVoteReply
 from raftkv.schema.kv import KeyValue
 from raftkv.text import files
 from raftkv.text.durations import parse_duration, whole_duration
-from raftkv.text.files import LineReader, TextError, decode
+from raftkv.text.files import LineReader, TextError, decode, decode_python
 from raftkv.text.values import plain
 
 LINES = ["name;city", "", "Zoë;Köln €", "last"]
 ENCODINGS = [
     "utf-8",
     "utf-8-sig",
-    "cp1252",
     "utf-16",
     "utf-16-le",
     "utf-16-be",
@@ -57,11 +59,63 @@ def test_big_endian_boms(encoding):
     assert (decode(data), streamed(data)) == ("日本\n", ["日本"])
 
 
-def test_files_concatenated_from_several_editors():
-    data = "Zoë\n".encode("utf-8-sig") * 2 + "Köln\r\n".encode("cp1252")
-    assert decode(data) == "Zoë\nZoë\nKöln\n"
-    lines = LineReader(io.BytesIO(data))
-    assert (list(lines), lines.first_cp1252) == (["Zoë", "Zoë", "Köln"], 3)
+def test_concatenated_files_have_a_bom_each():
+    data = "Zoë\n".encode("utf-8-sig") * 2
+    assert (decode(data), decode_python(data), streamed(data)) == ("Zoë\nZoë\n", "Zoë\nZoë\n", ["Zoë", "Zoë"])
+
+
+@pytest.mark.parametrize(
+    ("system", "encoding", "text"),
+    [
+        ("UTF-8", "cp1252", "name;city\nZoë;Köln €\n"),
+        ("ARMSCII-8", "cp1252", "name\nJosé"),
+        ("cp936", "cp1252", "name,id\nAnna Müller,1\n"),
+        ("cp936", "gbk", "学号,姓名\n1,张伟\n2,王芳\n"),
+        ("cp949", "cp949", "학번,이름\n1,김민준\n2,이서연\n"),
+        ("cp932", "cp932", "番号,氏名\n1,佐藤 花子\n2,鈴木 一郎\n"),
+        ("cp1251", "cp1251", "id;имя\n1;Иван Петров\n"),
+        ("cp1250", "cp1250", "id;nazwisko\n1;Łukasz Wiśniewski\n2;Małgorzata Dąbrowska\n"),
+    ],
+)
+def test_a_file_may_be_in_windows_1252_or_the_systems_code_page(system, encoding, text, monkeypatch):
+    monkeypatch.setattr(locale, "getencoding", lambda: system)
+    assert decode(text.encode(encoding)) == text
+    assert decode(text.encode()) == text
+
+
+def test_only_a_code_page_gets_a_warning_and_only_once():
+    program = """
+from raftkv.text.files import decode
+for encoding in ("utf-8", "utf-16", "cp1252", "cp1252"):
+    decode("Anna M\\xfcller".encode(encoding), f"{encoding}.csv")
+decode(b"Anna", "ascii.csv")
+"""
+    errors = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, check=True
+    ).stderr
+    (line,) = errors.splitlines()
+    assert "cp1252.csv is not Unicode, and was read as Windows-1252" in line
+    assert "UTF-8" in line
+
+
+def test_a_stream_in_a_code_page_is_refused_with_its_line():
+    with pytest.raises(TextError, match=r"line 2: not UTF-8; .*iconv"):
+        streamed("a\nKöln\n".encode("cp1252"))
+
+
+@pytest.mark.parametrize(
+    ("declared", "actual", "letter"),
+    [("koi8-r", "koi8-r", "ж"), ("utf-8", "cp1252", "ü"), ("ascii", "utf-8", "ü"), ("hex", "utf-16-le", "ü")],
+)
+def test_python_is_read_in_its_declared_encoding_if_the_bytes_fit_it(declared, actual, letter):
+    text = f"# -*- coding: {declared} -*-\nx = '{letter}'\n"
+    assert decode_python(text.encode(actual)) == text
+
+
+def test_python_in_utf_8_is_read_without_chardet(monkeypatch):
+    """The course's site fetches chardet only for a file that needs it."""
+    monkeypatch.setitem(sys.modules, "chardet.registry", None)
+    assert decode_python("x = 'ü'\r\n".encode("utf-8-sig")) == "x = 'ü'\n"
 
 
 def test_only_cr_and_lf_end_a_line():
@@ -78,11 +132,7 @@ def test_a_stream_keeps_bytes_that_may_be_data():
 @pytest.mark.parametrize(
     ("data", "message"),
     [
-        (b"a\nb\n\x81\n", "line 3: byte 0x81 is neither UTF-8 nor Windows-1252"),
         ("a\nbc".encode("utf-16")[:-1], "line 2: not valid UTF-16"),
-        ("a\nb\n\ud800x".encode("utf-16", "surrogatepass"), "line 3: not valid UTF-16"),
-        (b"PK\x03\x04\x14\0", "line 1: this is a ZIP archive"),
-        (gzip.compress(b"a"), "line 1: this is a gzip archive"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
@@ -93,9 +143,21 @@ def test_undecodable_input_is_refused_with_its_line(read, data, message):
     assert str(pickle.loads(pickle.dumps(caught.value))) == str(caught.value)
 
 
-def test_binary_data_is_not_decoded():
-    with pytest.raises(TextError, match="line 2: this is binary data"):
-        decode(b"\x7fELF\n\0\0")
+@pytest.mark.parametrize(
+    ("data", "kind"),
+    [(b"PK\x03\x04\x14\0", "zip"), (gzip.compress(b"a", mtime=0), "gzip"), (b"a\nb\n\x81\n", "octet-stream")],
+)
+def test_other_data_is_not_decoded(data, kind):
+    with pytest.raises(TextError, match=f"not text in a known encoding .application/{kind}.*UTF-8"):
+        decode(data)
+
+
+@pytest.mark.parametrize("read", [decode, decode_python])
+def test_rich_text_and_lines_appended_in_utf_16_are_refused(read):
+    with pytest.raises(TextError, match="rich text"):
+        read(rb"{\rtf1\ansi x = 1}")
+    with pytest.raises(TextError, match="line 101: this is binary data"):
+        read(b"anna,1\n" * 100 + "bert,2\n".encode("utf-16-le"))
 
 
 def test_a_line_is_returned_before_the_next_one_arrives(monkeypatch):

@@ -1,7 +1,6 @@
 """Loads the classes that ``--core``, ``--system`` and ``--model`` name. A name can go to a subprocess."""
 
 import importlib
-import importlib.util
 import os
 import sys
 import traceback
@@ -11,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import raftkv
 from raftkv.errors import ConfigError
-from raftkv.text.files import decode
+from raftkv.text.files import decode_python
 
 if TYPE_CHECKING:
     from raftkv.lab.checkers.linearizability.custom import CustomModel
@@ -64,14 +63,6 @@ def absolute(name: str) -> str:
     return f"{Path(place).absolute()}:{wanted}" if place.endswith(".py") else name
 
 
-def source_of(data: bytes) -> str:
-    """Decode a Python file, in any encoding that ``learn check`` accepts."""
-    try:
-        return importlib.util.decode_source(data)  # honours an encoding that the file declares
-    except (SyntaxError, UnicodeDecodeError):
-        return decode(data)
-
-
 def import_beside(path: Path) -> None:
     """Let a user's file import the files beside it, also later, from inside its functions.
 
@@ -84,7 +75,7 @@ def import_beside(path: Path) -> None:
 def _run_file(path: Path) -> ModuleType:
     """Run a Python file as a module."""
     import_beside(path)
-    source = source_of(path.read_bytes())
+    source = decode_python(path.read_bytes(), path.name)
     module = ModuleType(path.stem)
     module.__file__ = str(path)
     sys.modules.setdefault(path.stem, module)  # dataclasses look up string annotations there

@@ -45,7 +45,6 @@ from raftkv.server.state.snapshot import SnapshotLoader, SnapshotView
 from raftkv.server.storage.disk import FileDisk, ReadOnlyDisk
 from raftkv.server.storage.records import Metadata
 from raftkv.server.storage.snapshot_format import MAGIC, Block, SnapshotDecoder, SnapshotEncoder, SnapshotMeta
-from raftkv.text.files import encoding_of
 
 SEAL_BYTES = 32
 """Size of the SHA-256 at the end of a backup file."""
@@ -83,7 +82,7 @@ def _opened(path: Path) -> Iterator[BinaryIO]:
             yield file
         elif file_kinds.is_response(start):
             file.seek(0)
-            with TextIOWrapper(file, encoding_of(start), "replace") as text:
+            with TextIOWrapper(file, json.detect_encoding(start), "replace") as text:
                 yield BufferedReader(DownloadReader(text, str(path)))
         else:
             raise _not_a_backup(start, str(path))

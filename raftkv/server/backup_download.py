@@ -97,7 +97,7 @@ class DownloadReader(io.RawIOBase):
             )
 
     def _next_line(self) -> str:
-        return self._text.readline(MAX_RESPONSE_CHARS).removeprefix("\ufeff")
+        return self._text.readline(MAX_RESPONSE_CHARS)
 
     def _next_response(self) -> str:
         """Return the text of the next response, or "" at the end of the file."""

@@ -1,12 +1,12 @@
 """Recognition of backups, and of the files that are mistaken for them, by their first bytes."""
 
+import json
 import re
 from io import BytesIO
 
 from raftkv.platform import console
 from raftkv.server.etcd_format.bolt import is_bolt
 from raftkv.server.storage.snapshot_format import MAGIC
-from raftkv.text.files import encoding_of
 
 START_BYTES = 4096
 """The length of the ``start`` of a file that these functions need."""
@@ -44,7 +44,7 @@ def unpacking_advice(start: bytes, name: str) -> str:
 
 def text_of(start: bytes) -> str:
     """Return the start of a file as text, without its BOM and surrounding white space."""
-    return start.decode(encoding_of(start), "replace").removeprefix("\ufeff").strip()
+    return start.decode(json.detect_encoding(start), "replace").strip()
 
 
 def is_response(start: bytes) -> bool:

@@ -1,17 +1,23 @@
-"""Reader for text files as people save them: common encodings, with or without a BOM, any line ends.
+"""Conversion of the bytes of users' files and streams into text.
 
-UTF-16 and UTF-32 are recognized by their BOM, or by the zero bytes of an ASCII first character. Everything
-else is UTF-8, except that a line which is not valid UTF-8 is Windows-1252. The choice is made line by line,
-so it is the same for a stream and for a whole file, and lines appended in another editor are read correctly.
-
-``decode`` reads a whole file and ``LineReader`` a stream.
+``decode`` reads a whole file, in the encoding that chardet finds. ``LineReader`` reads a stream, which must
+be Unicode: its first lines are used before the bytes that could reveal a code page have arrived.
 """
 
 import codecs
+import json
+import locale
 import re
 from collections import deque
 from collections.abc import Iterator
+from functools import cache
+from io import BytesIO
 from typing import IO, Any
+
+UNICODE = (
+    *("ascii", "utf-8", "utf-8-sig"),
+    *("utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be"),
+)
 
 CHUNK_BYTES = 64 * 1024
 
@@ -21,18 +27,6 @@ MAX_LINE_BYTES = 256 * 1024 * 1024
 CR_PROBE_BYTES = 1024 * 1024
 """A stream that has a CR but no LF in its first this many bytes has CR line ends."""
 
-_WIDE = (  # UTF-32 comes first: its patterns start like those of UTF-16
-    (rb"\xff\xfe\0\0|[^\0]\0\0\0", "utf-32-le"),
-    (rb"\0\0\xfe\xff|\0\0\0[^\0]", "utf-32-be"),
-    (rb"\xff\xfe|[^\0]\0", "utf-16-le"),
-    (rb"\xfe\xff|\0[^\0]", "utf-16-be"),
-)
-_BINARY = (
-    (b"PK\x03\x04", "a ZIP archive or an Office document"),
-    (b"\xd0\xcf\x11\xe0", "an Office document"),
-    (b"\x1f\x8b", "a gzip archive"),
-    (b"{\\rtf", "a rich text document"),
-)
 _UNQUOTED_CR = rb'(?>[^"\r]++|"(?>[^"\\]++|\\.)*+")*+\r'
 """Matches text up to its first CR that is not inside a quoted string."""
 
@@ -40,7 +34,7 @@ _BOM = "\ufeff"
 
 
 class TextError(ValueError):
-    """The input is not text in a supported encoding. ``line`` counts from 1."""
+    """The input is not text in a supported encoding. ``line`` counts from 1; 0 is the whole file."""
 
     def __init__(self, line: int, reason: str) -> None:
         super().__init__(line, reason)
@@ -48,24 +42,70 @@ class TextError(ValueError):
         self.reason = reason
 
     def __str__(self) -> str:
-        return f"line {self.line}: {self.reason}"
+        return f"line {self.line}: {self.reason}" if self.line else self.reason
 
 
-def decode(data: bytes) -> str:
-    """Return the text of a file, without its BOM and with LF line ends. Raises TextError."""
-    if encoding := _wide_encoding(data):
-        try:
-            data = data.decode(encoding).encode()
-        except UnicodeDecodeError as error:
-            raise _wide_error(error, 0) from None
-    data = data.replace(b"\r\n", b"\n").replace(b"\r", b"\n")
-    if (zero := data.find(b"\0", 0, CHUNK_BYTES)) >= 0:
-        raise TextError(data.count(b"\n", 0, zero) + 1, "this is binary data, not text; save it as UTF-8")
+def decode(data: bytes, name: str = "") -> str:
+    """Return the text of a file, without its BOM and with LF line ends. Raises TextError.
+
+    Besides Unicode, it may be in Windows-1252 or in this system's code page. Since a code page is only a
+    guess, a file that has a ``name`` then gets a warning.
+    """
+    import chardet.registry  # slow to import, and most commands read no file
+
+    # Among all the code pages that it knows, chardet often picks a wrong one for a short text.
+    own_code_page = chardet.registry.lookup_encoding(locale.getencoding()) or "cp1252"
+    found = chardet.detect(
+        data,
+        include_encodings={*UNICODE, "cp1252", own_code_page},
+        max_bytes=len(data) + 1,
+        no_match_encoding=None,
+        compat_names=False,
+    )
+    if (encoding := found["encoding"]) is None:
+        raise TextError(0, f"not text in a known encoding ({found['mime_type']}); save it as text in UTF-8")
     try:
-        text = data.decode()
-    except UnicodeDecodeError:
-        text = "\n".join(_decode_line(line, number) for number, line in enumerate(data.split(b"\n"), 1))
+        text = _plain(data.decode(encoding))
+    except UnicodeDecodeError as error:
+        raise _damaged(error, 0) from None
+    if name and encoding not in UNICODE:
+        _warn_of_code_page(name, encoding)
+    return text
+
+
+def decode_python(data: bytes, name: str = "") -> str:
+    """Return the text of a Python file. Raises TextError.
+
+    A file that Python accepts is read as Python reads it, also in an encoding that it declares (PEP 263).
+    """
+    import tokenize
+
+    try:
+        encoding, _ = tokenize.detect_encoding(BytesIO(data).readline)
+        return _plain(data.decode(encoding))
+    except (SyntaxError, ValueError, LookupError):
+        return decode(data, name)
+
+
+def _plain(text: str) -> str:
+    """Return a text without BOMs and with LF line ends. Raises TextError if it is not plain text."""
+    text = text.replace("\r\n", "\n").replace("\r", "\n")
+    if (zero := text.find("\0")) >= 0:
+        raise TextError(text.count("\n", 0, zero) + 1, "this is binary data, not text; save it as UTF-8")
+    if text.startswith("{\\rtf"):
+        raise TextError(0, "this is a rich text document; save it as plain text in UTF-8")
     return text.removeprefix(_BOM).replace(f"\n{_BOM}", "\n")  # concatenated files have a BOM each
+
+
+@cache  # a command may read a file several times
+def _warn_of_code_page(name: str, encoding: str) -> None:
+    import logging  # without a handler, it prints the line on stderr
+
+    logging.getLogger(__name__).warning(
+        "raftkv: %s is not Unicode, and was read as %s; if letters are wrong, save it as UTF-8",
+        name if name.isprintable() else ascii(name),
+        encoding.replace("cp125", "Windows-125"),
+    )
 
 
 class LineReader:
@@ -74,14 +114,12 @@ class LineReader:
     A line is returned as soon as it has arrived, so the stream may be interactive or larger than memory.
     Unlike in ``decode``, a lone CR is data in a stream that has LF line ends: it may be part of a value.
 
-    With ``keep_bytes``, bytes that are not UTF-8 become surrogate escapes instead of Windows-1252.
-    ``number`` is the number of the last line returned, and ``first_cp1252`` that of the first line that was
-    read as Windows-1252, or 0.
+    With ``keep_bytes``, bytes that are not UTF-8 become surrogate escapes instead of an error. ``number`` is
+    the number of the last line returned.
     """
 
     def __init__(self, stream: IO[bytes], *, keep_bytes: bool = False) -> None:
         self.number = 0
-        self.first_cp1252 = 0
         self._stream: Any = stream
         self._keep_bytes = keep_bytes
         self._ready: deque[bytes] = deque()
@@ -98,8 +136,8 @@ class LineReader:
         try:
             return line.decode("utf-8", "surrogateescape" if self._keep_bytes else "strict")
         except UnicodeDecodeError:
-            self.first_cp1252 = self.first_cp1252 or self.number
-            return _decode_line(line, self.number)
+            advice = "save the input as UTF-8, or convert it, as with `iconv -f WINDOWS-1252 -t UTF-8`"
+            raise TextError(self.number, f"not UTF-8; {advice}") from None
 
     def arrived(self) -> Iterator[str]:
         """Yield the lines that can be returned without waiting for the stream."""
@@ -134,8 +172,8 @@ class LineReader:
         chunk = b""
         while len(chunk) < 4 and b"\n" not in chunk and (more := read(CHUNK_BYTES)):
             chunk += more
-        encoding = _wide_encoding(chunk)
-        decoder = codecs.getincrementaldecoder(encoding)() if encoding else None
+        encoding = json.detect_encoding(chunk)
+        decoder = None if encoding.startswith("utf-8") else codecs.getincrementaldecoder(encoding)()
         try:
             while chunk:
                 yield decoder.decode(chunk).encode() if decoder else chunk
@@ -143,36 +181,9 @@ class LineReader:
             if decoder:
                 decoder.decode(b"", final=True)
         except UnicodeDecodeError as error:
-            raise _wide_error(error, self.number) from None
+            raise _damaged(error, self.number) from None
 
 
-def encoding_of(start: bytes) -> str:
-    """Return the Unicode codec for a file with this start. The codec keeps a BOM."""
-    return next((encoding for pattern, encoding in _WIDE if re.match(pattern, start)), "utf-8")
-
-
-def _wide_encoding(start: bytes) -> str:
-    """Return the UTF-16 or UTF-32 codec for a file with this start, or "". Raises TextError."""
-    for magic, kind in _BINARY:
-        if start.startswith(magic):
-            raise TextError(1, f"this is {kind}, not plain text; unpack it, or save it as text")
-    encoding = encoding_of(start)
-    return "" if encoding == "utf-8" else encoding
-
-
-def _wide_error(error: UnicodeDecodeError, lines_before: int) -> TextError:
+def _damaged(error: UnicodeDecodeError, lines_before: int) -> TextError:
     line = lines_before + error.object[: error.start].decode(error.encoding, "replace").count("\n") + 1
     return TextError(line, f"not valid {error.encoding[:6].upper()}: the file is truncated or corrupt")
-
-
-def _decode_line(line: bytes, number: int) -> str:
-    line = line.removeprefix(codecs.BOM_UTF8)
-    try:
-        return line.decode()
-    except UnicodeDecodeError:
-        pass
-    try:
-        return line.decode("cp1252")
-    except UnicodeDecodeError as error:
-        reason = f"byte 0x{line[error.start]:02X} is neither UTF-8 nor Windows-1252; save the file as UTF-8"
-        raise TextError(number, reason) from None

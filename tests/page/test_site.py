@@ -284,6 +284,15 @@ def test_answer_that_cannot_be_interrupted_gets_a_verdict_and_python_restarts(pa
     assert verdict(page, 6, lessons()[6].answer).startswith("✓ Right")
 
 
+@pytest.mark.parametrize("encoding", ["utf-16", "cp1252"])
+def test_an_upload_need_not_be_utf_8(page, encoding):
+    visit(page, "write/6")
+    data = (lessons()[6].answer + "# Zoë's\n").encode(encoding)
+    upload = {"name": f"{lessons()[6].name}.py", "mimeType": "text/plain", "buffer": data}
+    page.locator("#files").set_input_files(upload)
+    expect(page.locator(".cm-content")).to_contain_text("Zoë's", timeout=START_MILLISECONDS)
+
+
 def test_right_answer_is_downloaded_graded_uploaded_and_survives_a_reload(page, tmp_path):
     source = lessons()[6].answer + "# Zoë's\n"
     assert verdict(page, 6, source).startswith("✓ Right")

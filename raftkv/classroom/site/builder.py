@@ -1,5 +1,6 @@
 """Writes the static site: ``index.html``, and everything that it loads under ``raftkv-site/``."""
 
+import base64
 import gzip
 import hashlib
 import json
@@ -32,7 +33,7 @@ from raftkv.classroom.site.recording import (
     record_first_attempts,
     record_trace,
 )
-from raftkv.classroom.site.runtime import runtime_files
+from raftkv.classroom.site.runtime import chardet_archive, runtime_files
 from raftkv.errors import ConfigError
 from raftkv.lab.invariants.rules import RULES
 from raftkv.viewer.frame import csp_hash, substitute
@@ -118,10 +119,10 @@ def site_files(
     runtime = runtime_files(pyodide, lessons, cache)
     # ``assets`` collects the files under ASSETS, and ``course`` tells the page where to download them.
     course["chapters"], assets = with_pictures(course["chapters"], pictures)
-    programs = json.dumps(split_off(course["chapters"]), separators=(",", ":")).encode()
-    path, compressed = _download("programs.json", programs)
-    assets[path] = compressed
-    course["programs"] = path
+    chardet = base64.b64encode(chardet_archive()).decode()
+    for name, value in (("programs", split_off(course["chapters"])), ("chardet", chardet)):
+        path, compressed = _download(f"{name}.json", json.dumps(value, separators=(",", ":")).encode())
+        assets[path], course[name] = compressed, path
     course["downloads"] = {}
     for name, data in runtime.items():
         path, compressed = _download(name, data)
@@ -308,7 +309,7 @@ def _scenario_page(name: str, version: str) -> str:
 
 
 def _licenses(contents: Mapping[Package, Mapping[str, bytes]]) -> str:
-    parts = [f"raftkv {raftkv.__version__} and msgpack: Apache License 2.0.\n"]
+    parts = [f"raftkv {raftkv.__version__} and msgpack: Apache License 2.0. chardet: 0BSD.\n"]
     for one, files in contents.items():
         about = json.loads(files["package.json"])
         text = files.get(

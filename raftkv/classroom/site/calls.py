@@ -76,6 +76,13 @@ def check(number: int, source: str, options: dict[str, Any]) -> dict[str, Any]:
     return check_source(number, source, **options)
 
 
+def install(archive: str) -> None:
+    """Unpack a library, which is a zip archive in base 64, beside raftkv."""
+    with ZipFile(BytesIO(base64.b64decode(archive))) as files:
+        files.extractall()
+    sys.path_importer_cache.clear()
+
+
 def pack(files: dict[str, str]) -> str:
     """Return answers, by file name, as a zip archive in base 64."""
     buffer = BytesIO()
@@ -174,6 +181,7 @@ CALLS: dict[str, Callable[..., Any]] = {
     "repeat": repeat,
     "click": click,
     "programs": programs,
+    "install": install,
     "pack": pack,
     "unpack": unpack,
     "play": Player().play,
@@ -181,8 +189,15 @@ CALLS: dict[str, Callable[..., Any]] = {
 
 
 def call(name: str, arguments: str) -> str:
-    """Call a function. Return its ``result``, or the ``error`` to show for bad input."""
+    """Call a function. Return its ``result``, or the ``error`` to show for bad input.
+
+    Only some files need chardet, which is large. A call that lacks it asks the page to ``install`` it.
+    """
     try:
         return json.dumps({"result": CALLS[name](*json.loads(arguments))})
     except ConfigError as error:
         return json.dumps({"error": str(error)})
+    except ModuleNotFoundError as error:
+        if error.name != "chardet":
+            raise
+        return json.dumps({"result": {"lacks_chardet": True}})

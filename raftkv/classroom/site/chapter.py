@@ -3,7 +3,6 @@
 docs/course/chapters.md describes the format. A word in bold is being defined there.
 """
 
-import codecs
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from pathlib import Path
@@ -16,6 +15,7 @@ from raftkv.classroom.site.goals import GOALS, OWN_GOALS
 from raftkv.classroom.site.programs.screen import PROGRAM_KEYS, ROLES, Programs, Text, read_programs
 from raftkv.classroom.site.programs.world import KINDS_OF_MOVES as KINDS_OF_PROGRAM_MOVES
 from raftkv.errors import ConfigError
+from raftkv.text.files import TextError, decode
 
 CHAPTERS_DIRECTORY = Path(__file__).with_name("chapters")
 
@@ -347,11 +347,9 @@ def _lines(file: Path) -> list[str]:
     try:
         if file.stat().st_size > MAX_FILE_BYTES:
             raise ConfigError(f"{file}: a chapter has at most {MAX_FILE_BYTES} bytes; split it")
-        data = file.read_bytes()
-        is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-        return data.decode("utf-16" if is_utf16 else "utf-8-sig").splitlines()
-    except UnicodeDecodeError as error:
-        raise ConfigError(f"{file}: byte {error.start} is not UTF-8; save the file as UTF-8") from error
+        return decode(file.read_bytes(), str(file)).splitlines()
+    except TextError as error:
+        raise ConfigError(f"{file}: {error}") from error
     except OSError as error:
         raise ConfigError(f"cannot read {file}: {error.strerror}") from error
 

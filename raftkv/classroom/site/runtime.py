@@ -5,6 +5,7 @@ from io import BytesIO
 from pathlib import Path, PurePosixPath
 from zipfile import ZipFile, ZipInfo
 
+import chardet
 import msgpack
 
 import raftkv
@@ -47,6 +48,13 @@ def runtime_files(pyodide: Mapping[str, bytes], lessons: Sequence[Lesson], cache
     runtime["python_stdlib.zip"] = _archive(_standard_library(runtime["python_stdlib.zip"], bytecode))
     runtime["raftkv.zip"] = _archive(_downloaded(package, bytecode, lessons))
     return runtime
+
+
+def chardet_archive() -> bytes:
+    """Return chardet's pure-Python part and its models, which the page fetches when a file needs them."""
+    root = Path(chardet.__file__).parent
+    files = (file for file in root.rglob("*") if file.suffix in (".py", ".bin"))
+    return _archive({file.relative_to(root.parent).as_posix(): file.read_bytes() for file in files})
 
 
 def _package_files() -> Iterator[tuple[str, bytes]]:

@@ -14,9 +14,6 @@ FORMAT = "# raftkv schedule 1"
 MAX_BYTES = 4 * 1024 * 1024
 """Maximum size of a schedule file in bytes. A larger file is rejected."""
 
-HEAD_BYTES = 4096
-"""The number of bytes at the start of a file in which ``FORMAT`` is looked for."""
-
 USAGE = {
     "cluster": "SIZE[ slow disks][ lease reads] chance SEED",
     "limit": f"({'|'.join(LIMITS)}) COUNT",
@@ -67,10 +64,10 @@ def is_schedule_file(path: Path) -> bool:
         if not path.is_file():  # a pipe can be read only once
             return False
         with path.open("rb") as file:
-            head = file.read(HEAD_BYTES).replace(b"\0", b"").decode("ascii", "ignore")  # also for UTF-16
-    except OSError:
+            text = decode(file.read(MAX_BYTES))
+    except (OSError, TextError):
         return False
-    top = takewhile(lambda line: line.lstrip()[:1] in ("", "#"), head.splitlines())
+    top = takewhile(lambda line: line.lstrip()[:1] in ("", "#"), text.splitlines())
     return any(line.lower().split() == FORMAT.split() for line in top)
 
 
@@ -81,7 +78,7 @@ def read_schedule(path: Path) -> list[str]:
     if len(data) > MAX_BYTES:
         raise ConfigError(f"not a schedule: the file is larger than {MAX_BYTES >> 20} MiB")
     try:
-        return parse_schedule(decode(data))
+        return parse_schedule(decode(data, str(path)))
     except TextError as error:
         raise ConfigError(str(error)) from None
 

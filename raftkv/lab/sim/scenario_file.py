@@ -41,7 +41,7 @@ def read_scenario(path: Path) -> Scenario:
     if len(data) > MAX_BYTES:
         raise ConfigError(f"not a scenario: the file is larger than {MAX_BYTES >> 20} MiB")
     try:
-        scenario = parse_scenario(decode(data))
+        scenario = parse_scenario(decode(data, str(path)))
     except TextError as error:
         raise ConfigError(str(error)) from None
     with _errors_at(scenario, "nodes"):

@@ -131,7 +131,7 @@ def test_a_harmless_unknown_key_and_an_empty_file_get_a_warning(read):
         ("name: 'a\n", "at line 1"),
         ('data-dir: "my\\backup"\n', "put a backslash in single quotes"),
         ('name: "\\UFFFFFFFF"\n', "out of range"),
-        ("name: a\x01\n", "control character U+0001"),
+        ("name: a\x01\n" + "# a comment\n" * 20, "control character U+0001"),
         ("name: !!python/name:os.system\n", "is not supported"),
         ("name: !env NAME\n", "tag !env is not supported"),
         ("<<: {name: a}\n", "write merged keys out"),
@@ -145,7 +145,7 @@ def test_a_harmless_unknown_key_and_an_empty_file_get_a_warning(read):
         ("etcd:\n  client-transport-security:\n    client-cert-auth: true\n", "unknown section 'etcd'"),
         ("ssl:\n  cert_file: c\n", "unknown section 'ssl'"),
         ("#" * 200_000, "larger than 128 KiB"),
-        (b"\x1f\x8b\x08", "a gzip archive"),
+        (b"\x1f\x8b\x08", "application/gzip"),
     ],
     ids=lambda value: ascii(value)[:30],
 )

@@ -1,5 +1,5 @@
 // Calls Python in the Web Worker, one call at a time. A worker that hangs or crashes is replaced.
-import { addressOf, reloadIfOutdated } from "./course.js";
+import { addressOf, fetchData, loadingCourse, reloadIfOutdated } from "./course.js";
 
 const STUCK_SECONDS = 5; // without a pulse; see worker.js
 const SLOW_SECONDS = 2; // after which a run of the playground can be stopped
@@ -97,6 +97,9 @@ export function python(name, ...values) {
     if (!worker) start();
     await loaded;
     if (name === "check" && stops !== stopsBefore) throw new Interrupted("stopped");
+    const reply = await send(name, values);
+    if (!reply?.lacks_chardet) return reply;
+    await send("install", [await fetchData((await loadingCourse).chardet)]);
     return send(name, values);
   });
   queue = result.catch(() => {});
