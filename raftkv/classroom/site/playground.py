@@ -120,6 +120,8 @@ class Playground:
         """An invariant whose violation ends a move at once, so that its frame shows the violation."""
         self.output: list[str] = []
         """The output of the last move's commands."""
+        self.has_skipped = False
+        """Whether a command of the last move was not possible."""
         self.frame: Frame = {}
         """The frame after the last move."""
         self._core = core
@@ -180,6 +182,7 @@ class Playground:
         """Run a move's commands, and add its frame. An exception from a core stops the run."""
         self._news = []
         self.output = []
+        self.has_skipped = False
         try:
             with no_endless_call(self._answer), no_breakpoint(), redirect_stdout(StringIO()):
                 for command in move.split("; "):
@@ -207,6 +210,7 @@ class Playground:
             self.output += output
             self._news += filter(NEWS.match, output)
         except Impossible as error:
+            self.has_skipped = True
             self._news.append(f"{command} is not possible: {error}")
         if FIRST_COMMAND.fullmatch(command):  # it has made a new cluster
             self._timeline = ScriptTimeline(self.group)

@@ -367,8 +367,7 @@ class Scene:
             return
         self.playground.play(command)
         self._update_requests()
-        is_impossible = any("is not possible" in line for line in self.playground.frame["news"])
-        self._add_shot(captions, self.playground.output, is_impossible=is_impossible)
+        self._add_shot(captions, self.playground.output, is_impossible=self.playground.has_skipped)
         for number, request in enumerate(self.requests):
             # Look the request up again: sending an earlier one calls this method, and may have sent it.
             if self.requests[number].server == NO_NODE and request.is_waiting and self.moment.leaders:

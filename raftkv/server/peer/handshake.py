@@ -12,7 +12,7 @@ from raftkv import __version__
 from raftkv.errors import ConfigError
 from raftkv.server.config import check_url
 from raftkv.server.node.transport import REJOIN, Introduction
-from raftkv.server.state.cluster_version import FIRST_LEVEL, SUPPORTED_LEVEL
+from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
 
 STREAM_PATH: Final = "/raftkv/peer/stream/v1"
 PROTOCOL: Final = 1
@@ -36,6 +36,8 @@ TARGET_STORAGE_HEADER: Final = "Raftkv-Target-Storage-Id"
 TARGET_NAME_HEADER: Final = "Raftkv-Target-Name"
 TOKEN_HEADER: Final = "Raftkv-Token"  # noqa: S105 - a header's name
 NO_USERS_HEADER: Final = "Raftkv-No-Users"
+OTHER_CLUSTER_HEADER: Final = "Raftkv-Other-Cluster"
+"""In the refusal of a stream: 1 if the cause is that the two members belong to different clusters, else 0."""
 
 WRONG_STORAGE: Final = 409
 """The HTTP status for a peer whose storage id is not the recorded one."""
@@ -47,7 +49,7 @@ OTHER_ORIGIN: Final = (
 )
 
 OTHER_CLUSTER: Final = " belongs to cluster "
-"""Identifies the refusal of another cluster's member; every release has these words in it."""
+"""The words by which releases up to 0.9.8, which lack ``OTHER_CLUSTER_HEADER``, mark that refusal."""
 
 _OPTIONAL_HEADERS: Final = (
     TARGET_STORAGE_HEADER,
@@ -71,9 +73,22 @@ class Refused(Exception):
         self.peer = peer
 
 
-def rejects_data(status: int, reason: str) -> bool:
+class OtherCluster(Refused):
+    """A refusal of a member of another cluster."""
+
+
+def refusal_headers(refused: Refused) -> dict[str, str]:
+    """Return the headers that tell a peer the cause of a refusal."""
+    return {OTHER_CLUSTER_HEADER: "1" if isinstance(refused, OtherCluster) else "0"}
+
+
+def rejects_data(status: int, headers: Mapping[str, str], reason: str) -> bool:
     """Return whether a refusal is about the sender's data directory, so that no retry can succeed."""
-    return status == WRONG_STORAGE or (status == 412 and OTHER_CLUSTER in reason)
+    if status == WRONG_STORAGE:
+        return True
+    if OTHER_CLUSTER_HEADER in headers:
+        return headers[OTHER_CLUSTER_HEADER] == "1"
+    return status == 412 and OTHER_CLUSTER in reason
 
 
 class Hello(NamedTuple):
@@ -141,7 +156,7 @@ def read_hello(headers: Mapping[str, str]) -> Hello:
         target=_number(headers, TARGET_HEADER, base=16),
         protocol=_number(headers, PROTOCOL_HEADER, base=10),
         version=printable(headers.get(VERSION_HEADER, "unknown")),
-        level=_number(headers, LEVEL_HEADER, base=10) if LEVEL_HEADER in headers else FIRST_LEVEL,
+        level=_number(headers, LEVEL_HEADER, base=10),
         urls=_urls(headers.get(URLS_HEADER, "")),
         introduction=Introduction(*introduction),
         target_storage_id=target_storage_id,
@@ -164,7 +179,7 @@ def check_hello(hello: Hello, cluster_id: int, member_id: int) -> None:
             hello.source,
         )
     if hello.cluster_id != cluster_id:
-        raise Refused(
+        raise OtherCluster(
             412,
             f"peer {hello.source:x}{OTHER_CLUSTER}{hello.cluster_id:x}, this member {member_id:x} to "
             f"cluster {cluster_id:x}. {OTHER_ORIGIN}",

@@ -165,7 +165,7 @@ async def call(client: PeerClient, peer: int, urls: Sequence[str], body: bytes, 
     """Send an RPC and return the response. Raises PeerUnavailable; the peer may then have executed it."""
     async with client.request(peer, urls, RPC_PATH, seconds, body) as response:
         if response.status != 200:
-            raise PeerUnavailable(f"member {peer:x} does not support RPCs: its version is older")
+            raise PeerUnavailable(f"member {peer:x} answered an RPC with status {response.status}")
         length = response.content_length
         if length is None or length > MAX_RPC_RESPONSE_BYTES:
             raise PeerUnavailable(f"member {peer:x}: a response of {length} bytes")
@@ -185,10 +185,10 @@ def serve_ping(request: web.BaseRequest, context: TransportContext) -> web.Respo
 async def ping(client: PeerClient, peer: int, urls: Sequence[str], seconds: float) -> float:
     """Return the round-trip time to a peer in seconds, including the processing on both sides.
 
-    Raises PeerUnavailable, also if the peer runs an older version without pings.
+    Raises PeerUnavailable.
     """
     begin = time.perf_counter()  # finer than the event loop's clock
     async with client.request(peer, urls, PING_PATH, seconds) as response:
         if response.status != 200:
-            raise PeerUnavailable(f"member {peer:x} does not support pings: its version is older")
+            raise PeerUnavailable(f"member {peer:x} answered a ping with status {response.status}")
         return time.perf_counter() - begin

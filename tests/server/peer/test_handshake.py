@@ -5,7 +5,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftkv import __version__
-from raftkv.server.peer.handshake import OTHER_ORIGIN, PROTOCOL, Hello, Refused, check_hello, read_hello
+from raftkv.server.peer.handshake import (
+    OTHER_ORIGIN,
+    PROTOCOL,
+    Hello,
+    Refused,
+    check_hello,
+    read_hello,
+    refusal_headers,
+    rejects_data,
+)
 
 HELLO = Hello(cluster_id=0xAB, source=0x1, target=0x2)
 
@@ -27,15 +36,6 @@ def test_hello_round_trips_through_headers() -> None:
 )
 def test_invalid_peer_urls_are_ignored(urls: str) -> None:
     assert read_hello({**HELLO.headers(), "Raftkv-Peer-Urls": urls}) == HELLO
-
-
-def test_missing_level_means_the_first_version() -> None:
-    headers = HELLO.headers()
-    del headers["Raftkv-Level"]
-    assert read_hello(headers).level == 1
-    for wrong in ("0", "x"):
-        with pytest.raises(Refused):
-            read_hello({**headers, "Raftkv-Level": wrong})
 
 
 def test_matching_peer_is_accepted() -> None:
@@ -91,3 +91,14 @@ def test_untrusted_text_reaches_the_log_as_printable_ascii(text: str) -> None:
     version = read_hello({**HELLO.headers(), "Raftkv-Version": text}).version
     assert version.isascii()
     assert version == "" or version.isprintable()
+
+
+@pytest.mark.parametrize(("cluster_id", "is_final"), [(7, False), (8, True)])
+def test_the_cause_of_a_refusal_is_in_a_header_and_for_release_0_9_8_in_its_text(cluster_id, is_final):
+    with pytest.raises(Refused) as caught:
+        check_hello(Hello(cluster_id, source=1, target=3), cluster_id=7, member_id=2)
+    refused = caught.value
+    for text in ("reworded", "it belongs to cluster 8"):
+        assert rejects_data(refused.status, refusal_headers(refused), text) is is_final
+    assert rejects_data(refused.status, {}, refused.reason) is is_final
+    assert (" belongs to cluster " in refused.reason) is is_final

@@ -107,7 +107,7 @@ async def test_a_peer_that_fails_does_not_change_the_url_of_another() -> None:
         (answer(b"yes", source=4), "is member 4, not 3"),
         (answer(b"", length=MAX_RPC_RESPONSE_BYTES + 1), f"a response of {MAX_RPC_RESPONSE_BYTES + 1} bytes"),
         (answer(b"yes").replace(b"Content-Length: 3\r\n", b"Connection: close\r\n"), "of None bytes"),
-        (b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n", "its version is older"),
+        (b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n", "with status 404"),
         (b"HTTP/1.1 503 Busy\r\nContent-Length: 5\r\n\r\nlater", "answered 503: later"),
     ],
 )
