@@ -220,7 +220,7 @@ def main():
     lines = [f"{fault.kind}: {fault.detail}; {dict(fault.effects) or fault.error}" for fault in record.faults]
     lines += [*record.reasons, *(f"{kind} had no effect" for kind in missed), record.error]
     print(*filter(None, lines), f"{record.verdict}: {options.out / 'report.html'}", sep="\n")  # noqa: T201
-    return int(record.verdict in (RunVerdict.FAILED, RunVerdict.ERROR) or bool(missed))
+    return int(record.verdict != RunVerdict.PASSED or bool(missed))
 
 
 if __name__ == "__main__":

@@ -86,12 +86,15 @@ class FileMonitor:
 
     async def close(self) -> None:
         """Record where the WAL ends. Call this before closing the WAL."""
+        is_worker_idle = False
         try:
             with suppress(DataDirMismatch):
                 await self._check_directory()
                 await self._write_record()
+            is_worker_idle = True
         finally:
-            self._worker.shutdown()
+            # If this is cancelled, a check may still hang in the file system. It only reads, so it may go on.
+            self._worker.shutdown(wait=is_worker_idle)
 
     async def _check_directory(self) -> bool:
         """Return whether the directory has its record. Raises DataDirMismatch if its files have changed."""

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import shutil
+import threading
 from contextlib import suppress
 from pathlib import Path
 
@@ -182,3 +183,30 @@ async def test_a_first_snapshot_creates_nothing_at_the_former_path_of_a_moved_di
             with suppress(RaftKvError):
                 await member.node.snapshot_now()
     assert not (tmp_path / "before").exists()
+
+
+async def test_a_cancelled_close_does_not_wait_for_a_hung_file_system(tmp_path, monkeypatch):
+    (flags,) = plan(tmp_path, 1)
+    hangs, recovers, has_returned = threading.Event(), threading.Event(), threading.Event()
+    close = monitor.FileMonitor.close
+    was_blocked = []
+
+    def hang(watched):
+        hangs.set()
+        recovers.wait(20)
+        has_returned.set()
+        return {}
+
+    async def cancelled_close(self):
+        self._find_changes = hang
+        closing = asyncio.create_task(close(self))
+        await until(hangs.is_set)
+        closing.cancel()
+        await asyncio.wait([closing])
+        was_blocked.append(has_returned.is_set())
+        recovers.set()
+
+    monkeypatch.setattr(monitor.FileMonitor, "close", cancelled_close)
+    async with running(flags):
+        pass
+    assert was_blocked == [False]
