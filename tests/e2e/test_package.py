@@ -49,7 +49,7 @@ def test_distributions_contain_every_file(built: Built, long: bool) -> None:
     assert {name.partition("/")[0] for name in names} == {"raftkv", f"{NAME}.dist-info", f"{NAME}.data"}
     assert metadata["License-Expression"] == "Apache-2.0"
     assert metadata["License-File"] == "LICENSE"
-    extras = {"uvloop", "certs", "dask", "dev", "docs", "jwt", "test"}
+    extras = {"certs", "dask", "dev", "docs", "jwt", "test"}
     assert set(metadata.get_all("Provides-Extra", ())) == extras
     with tarfile.open(built.source) as source:
         folders = {name.split("/")[1] for name in source.getnames() if "/" in name}

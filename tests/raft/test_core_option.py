@@ -28,7 +28,7 @@ def test_subclass_runs_paper_tests_scenarios_and_schedules(tmp_path: Path) -> No
     run = pytest_on(f"{tmp_path / 'my_raft.py'}:MyRaft", "--collect-only", "-q")
     files = set(re.findall(r"^tests/raft/(\w+)\.py::", run.stdout, re.M))
     assert files >= {"test_paper", "test_paper_leadership", "test_scenarios", "test_random_schedules"}
-    assert not files & {"test_log", "test_mutants", "test_quorum", "test_renamed"}
+    assert not files & {"test_log", "test_mutants", "test_quorum"}
 
 
 @pytest.mark.slow

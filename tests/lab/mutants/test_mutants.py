@@ -170,7 +170,7 @@ def test_failure_is_shrunk_and_timed_separately() -> None:
     assert f"; {found.lines} lines after" in report.line(found)
 
 
-@pytest.mark.parametrize("flags", [["--table"], ["--searches", "1", "--again"]])
+@pytest.mark.parametrize("flags", [["--table"], ["--again"]])
 def test_one_command_searches_and_writes_the_page_and_the_seed_replays(
     flags: list[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -226,13 +226,13 @@ FIRST_RELEASE_PAGE = """\
 """
 
 
-def test_again_renews_the_seeds_on_a_page_of_the_first_release(tmp_path, only_seed_2_fails):
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+def test_again_searches_anew_for_a_page_in_another_layout(encoding, tmp_path, only_seed_2_fails):
     table = tmp_path / "mutants.md"
-    table.write_text(FIRST_RELEASE_PAGE)
-    assert main(["sim", "mutants", "--shrink", "0s", "--again", str(table)]) == 0
-    assert only_seed_2_fails == [2, 1000003, 0, 1, 2]
-    renewed = FIRST_RELEASE_PAGE.replace("rule sent_term_is_durable | yes | 1000003", "durability | yes | 2")
-    assert table.read_text() == renewed
+    table.write_text(FIRST_RELEASE_PAGE, encoding=encoding)
+    assert main(["sim", "mutants", "--only", "E1,E2", "--shrink", "0s", "--again", str(table)]) == 0
+    assert only_seed_2_fails == [0, 1, 2, 0, 1, 2]
+    assert report.seeds_on(table.read_text()) == {"E1": 2, "E2": 2}
 
 
 def test_list_names_every_bug(capsys):

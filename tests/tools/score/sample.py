@@ -17,7 +17,6 @@ ROOT = Path(__file__).parents[3]
 PACKAGES = ("raftkv/raft", "raftkv/server/node", "raftkv/server/storage", "raftkv/server/state")
 
 NOT_SIMULATED = (
-    "raftkv/raft/_renamed.py",
     "raftkv/raft/figure2.py",
     "raftkv/server/storage/disk.py",
     "raftkv/server/storage/inspection.py",
