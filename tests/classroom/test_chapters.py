@@ -399,7 +399,7 @@ def test_chapters_can_be_reordered_and_left_out(tmp_path):
     assert "term" not in crashes["screens"][0]["unknown"]  # no chapter defines it, so the picture shows it
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
 def test_a_file_from_windows_reads_like_a_clean_one(tmp_path, encoding):
     (tmp_path / "copies.md").write_bytes(("\n" + COPIES).replace("\n", " \r\n").encode(encoding))
     (chapter,) = read_chapters(tmp_path)
@@ -539,7 +539,6 @@ def test_html_in_a_chapter_stays_text(tmp_path):
         ("Raft avoids that.", "```python\nRaft avoids that.", ":13: this block is not closed"),
         ("name: finding-the-leader", "review: Chapter 1", "belongs to a screen with `test:`"),
         ("Lose a write", "x" * 200_000, "at most 200000 bytes"),
-        ("Lose a write", "Löse", "save the file as UTF-8"),
     ],
     ids=lambda value: value[:25],
 )
