@@ -7,10 +7,10 @@ peer URLs and the cluster token, and the cluster's id from the ids of its initia
 import hashlib
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, make_dataclass
 from ipaddress import ip_address
 from math import ceil
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from raftkv.errors import ConfigError
@@ -54,8 +54,28 @@ LOG_LEVELS = ("debug", "info", "warning", "error")
 LOG_FORMATS = ("text", "json", "zap")
 
 
+def _field(default: object) -> Any:
+    return field(default_factory=default.copy) if isinstance(default, dict) else field(default=default)
+
+
+if TYPE_CHECKING:
+    _FlagFields = Flags
+else:
+    _FlagFields = make_dataclass(
+        "_FlagFields",
+        [(name, Flags.__annotations__[name], _field(one.default)) for name, one in DECLARATIONS.items()],
+        namespace={"__module__": __name__},
+        frozen=True,
+        slots=True,
+        kw_only=True,
+        init=False,  # ``Config`` has its own methods
+        repr=False,
+        eq=False,
+    )
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Config(Flags):
+class Config(_FlagFields):
     """One member's configuration, with a field for each flag of ``raftkv serve``.
 
     Times are in milliseconds unless the name gives a unit, sizes in bytes, and URLs ``http://host:port``.

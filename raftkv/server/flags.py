@@ -1,18 +1,17 @@
 """The declaration of each flag of ``raftkv serve``. Names and defaults are etcd's.
 
-``Config`` inherits the fields and validates them. They are apart from it, because it is slow to import and
-the command line needs only the declarations.
+``Config`` makes them its fields and validates them. They are apart from it, because most commands need only
+the declarations, and even ``dataclasses`` would be a noticeable part of their start.
 """
 
 # ruff: noqa: FBT003 - the first argument of ``flag`` is a default of any type
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, fields
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple, dataclass_transform
 
 
 class Declaration(NamedTuple):
-    """What a flag has besides its name and type.
+    """The properties of a flag besides its name and type.
 
     ``shown`` is the default in the help, if its value would not explain it. A number with a ``unit`` can also
     be given as a duration. ``default_if`` is a value that means the default, as it does in etcd for all
@@ -28,16 +27,17 @@ class Declaration(NamedTuple):
 
 
 def flag(default: object, text: str, **options: Any) -> Any:
-    """Return the field of a flag. The arguments are those of ``Declaration``."""
-    metadata = {Declaration: Declaration(default, text, **options)}
-    if isinstance(default, dict):
-        return field(default_factory=default.copy, metadata=metadata)
-    return field(default=default, metadata=metadata)
+    """Return a flag's ``Declaration``, typed so that it fits the annotation of the flag's value."""
+    return Declaration(default, text, **options)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True, init=False, repr=False, eq=False)
-class Flags:
-    """A field for each flag, in the order of the help."""
+@dataclass_transform(kw_only_default=True, frozen_default=True)
+class _TypedAsDataclass:
+    """Tells type checkers that the attributes of a subclass are the fields of a dataclass."""
+
+
+class Flags(_TypedAsDataclass):
+    """An attribute for each flag, in the order of the help."""
 
     name: str = flag("default", "this member's name")
     data_dir: str = flag("", "data directory for the WAL and snapshots; one per member", shown="NAME.raftkv")
@@ -258,5 +258,5 @@ class Flags:
     )
 
 
-DECLARATIONS: dict[str, Declaration] = {one.name: one.metadata[Declaration] for one in fields(Flags)}
+DECLARATIONS = {name: one for name, one in vars(Flags).items() if isinstance(one, Declaration)}
 """The declarations by field name."""
