@@ -148,7 +148,7 @@ def test_undecodable_input_is_refused_with_its_line(read, data, message):
     [(b"PK\x03\x04\x14\0", "zip"), (gzip.compress(b"a", mtime=0), "gzip"), (b"a\nb\n\x81\n", "octet-stream")],
 )
 def test_other_data_is_not_decoded(data, kind):
-    with pytest.raises(TextError, match=f"not text in a known encoding .application/{kind}.*UTF-8"):
+    with pytest.raises(TextError, match=f"not plain text in a known encoding .application/{kind}.*UTF-8"):
         decode(data)
 
 

@@ -63,7 +63,7 @@ def decode(data: bytes, name: str = "") -> str:
         compat_names=False,
     )
     if (encoding := found["encoding"]) is None:
-        raise TextError(0, f"not text in a known encoding ({found['mime_type']}); save it as text in UTF-8")
+        raise TextError(0, f"not plain text in a known encoding ({found['mime_type']}); save it as UTF-8")
     try:
         text = _plain(data.decode(encoding))
     except UnicodeDecodeError as error:
