@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from raftkv.cli.connection import (
+    cluster_directory,
     endpoints,
     find_layout,
     given_endpoints,
@@ -29,17 +30,16 @@ _ADVICE_BY_MESSAGE = (
         "this member is a learner, which does not serve this request; send it to a voter",
     ),
     ("user name is empty", "authenticate with --user, or with --cert if members run --client-cert-auth"),
-    ("root user does not exist", "create that user first: {root}"),
-    ("no leader|leader changed", "check which members are running and connected: {status}"),
-    ("request timed out|deadline exceeded", "a majority of the members may be down or partitioned: {status}"),
-    ("has not caught up", "give another member in --endpoints; this one's log says what it is waiting for"),
+    ("root user does not exist", "create that user first:{root}"),
+    ("no leader|leader changed", "check which members are running and connected:{status}"),
+    ("request timed out|deadline exceeded", "a majority of the members may be down or partitioned:{status}"),
     ("future revision", "that revision does not exist yet; `get -w fields` shows the current revision"),
-    ("database space exceeded", "free space: {free_space}"),
-    ("corrupt cluster", "the members' data differs: compare it with {hashkv}, and remove the outlier"),
+    ("database space exceeded", "free space:{free_space}"),
+    ("corrupt cluster", "the members' data differs: remove the outlier that this shows:{hashkv}"),
     ("too many operations", "the txn has more operations than the members' --max-txn-ops allows"),
-    ("unhealthy cluster", "enough voters must have been connected for a few seconds: {status}"),
+    ("unhealthy cluster", "enough voters must have been connected for a few seconds:{status}"),
 )
-"""Patterns of server errors, each with its advice. Placeholders are keys of ``_SUGGESTED_COMMANDS``."""
+"""Patterns of etcd's error texts, each with its advice. Placeholders are keys of ``_SUGGESTED_COMMANDS``."""
 
 _SUGGESTED_COMMANDS = {
     "status": ["endpoint status --cluster -w table"],
@@ -97,7 +97,7 @@ def advice_for(error: Exception) -> str:
     from raftkv.lab.cluster.errors import command_hint
 
     match type(error).__name__:
-        case "Unreachable" if "certificate" in str(error) or "TLS" in str(error):
+        case "Unreachable" if getattr(error, "is_tls_failure", False):
             return ""  # a server is listening, so starting a cluster would not help
         case "Unreachable":
             return f"start a cluster with {command_hint('up')}, or give --endpoints or $RAFTKV_ENDPOINTS"
@@ -107,7 +107,7 @@ def advice_for(error: Exception) -> str:
             file = quote(getattr(error, "path", "FILE"))
             return f"to write its keys to a running cluster: {command_hint(f'import {file}')}"
         case "NoAnswer":
-            return _with_commands("the member may be busy or paused: {status}; or raise --command-timeout")
+            return _with_commands("raise --command-timeout, or see if the member is busy or paused:{status}")
         case "OutcomeUnknown":
             return (
                 "check whether the write took effect before you retry it: "
@@ -122,14 +122,23 @@ def advice_for(error: Exception) -> str:
             return f"the oldest available revision is {oldest}" if oldest else "use a newer revision"
     text = str(error) if isinstance(error, RaftKvError) else ""
     found = (advice for pattern, advice in _ADVICE_BY_MESSAGE if re.search(pattern, text))
-    return _with_commands(next(found, ""))
+    return _with_commands(next(found, "")) or _for_member_that_is_not_serving(error)
+
+
+def _for_member_that_is_not_serving(error: Exception) -> str:
+    from raftkv.client import Refused
+    from raftkv.client.classification import NOT_SERVING, classify
+
+    if isinstance(error, Refused) and classify(error) is NOT_SERVING:
+        return "give another member in --endpoints; this one's log says what it is waiting for"
+    return ""
 
 
 def _with_commands(advice: str) -> str:
     """Replace each placeholder with its ``_SUGGESTED_COMMANDS``."""
-    from raftkv.lab.cluster.errors import command_hints
+    from raftkv.lab.cluster.advice import commands
 
-    return re.sub(r"{(\w+)}", lambda key: ", then ".join(command_hints(*_SUGGESTED_COMMANDS[key[1]])), advice)
+    return re.sub(r"{(\w+)}", lambda key: commands(_SUGGESTED_COMMANDS[key[1]]), advice)
 
 
 # ---------------------------------------------------------------- options of suggested commands
@@ -157,7 +166,7 @@ def options_for_hint(
         options["--endpoints"] = ",".join(re.sub("[^/]*@", "", one) for one in given)  # without USER:PASSWORD
     if not urls or urls != given:
         would_stray = needs_endpoints and bool(os.environ.get("RAFTKV_ENDPOINTS"))
-        options |= _data_option(arguments, also_default=deletes or would_stray)
+        options |= _data_option(arguments, words, deletes=deletes, also_default=would_stray)
     # The advice to ``add`` follows a ``remove``, and needs the same login.
     repeats_login = "--user" in flags and (bool(options) or words[0] == "add")
     if repeats_login and (user := (arguments.user or "").partition(":")[0]):
@@ -167,15 +176,24 @@ def options_for_hint(
 
 def _up_options(arguments: argparse.Namespace, words: Sequence[str]) -> dict[str, str]:
     """Return the options of a failed ``up``, for the suggested ``words`` that repeat it on free ports."""
+    from raftkv.cli.cluster.parser import serve_flags
+
     parser = build_parser("up")
     defaults = parser.parse_args(["up"])
     # ``--data`` has its own rule, only a new cluster takes a backup, and another core has its own members.
-    left_out = ("data", "restore", "core_on") if "--core" in words else ("data", "restore")
-    options = {}
+    left_out = [
+        "data",
+        "restore",
+        *(["core_on"] if "--core" in words else []),
+        *([] if arguments.json else ["json"]),
+    ]
+    given: dict[str, object] = {f"--{name}": value for name, value in serve_flags(arguments).items()}
     for action in parser.subcommands()["up"].arguments():
-        value, flag = getattr(arguments, action.dest), action.option_strings[0]
-        if action.dest in left_out or value == getattr(defaults, action.dest):
-            continue
+        is_own = hasattr(defaults, action.dest) and action.dest not in left_out
+        if is_own and (value := getattr(arguments, action.dest)) != getattr(defaults, action.dest):
+            given[action.option_strings[0]] = value
+    options = {}
+    for flag, value in given.items():
         if isinstance(value, bool):
             options[flag if value else f"--no-{flag.removeprefix('--')}"] = ""
         elif value == "":
@@ -194,14 +212,21 @@ def _deletes(arguments: argparse.Namespace, words: Sequence[str]) -> bool:
     return words[0] in ("clean", "remove", "del", "compaction")
 
 
-def _data_option(arguments: argparse.Namespace, *, also_default: bool) -> dict[str, str]:
-    if not arguments.data and not (also_default and _readable_layout(arguments)):
-        return {}
-    from raftkv.lab.cluster.layout import default_root
+def _data_option(
+    arguments: argparse.Namespace, words: Sequence[str], *, deletes: bool, also_default: bool
+) -> dict[str, str]:
+    """Return ``--data``, unless the suggested ``words`` find the cluster of ``arguments`` without it."""
+    from raftkv.lab.cluster.layout import default_root, nearest_root
 
-    default = default_root(os.environ, Path.cwd())
-    directory = arguments.data or str(default)
-    return {"--data": directory} if also_default or Path(directory).absolute() != default else {}
+    if not arguments.data and not _readable_layout(arguments):
+        return {}
+    directory = cluster_directory(arguments)
+    stays_here = (
+        words[0] in ("up", "clean") or [*words[:2]] == ["kube", "up"] or ("down" in words and deletes)
+    )
+    find = default_root if stays_here else nearest_root
+    found = {find(environ, Path.cwd()) for environ in ([os.environ, {}] if deletes else [os.environ])}
+    return {} if found == {directory.absolute()} and not also_default else {"--data": str(directory)}
 
 
 def _readable_layout(arguments: argparse.Namespace) -> "Layout | None":

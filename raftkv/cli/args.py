@@ -42,12 +42,12 @@ class LazyHandler:
     """
 
     def __init__(self, path: str, action: str = "") -> None:
-        self._path = path
+        self.path = path
         self._action = action
 
     def resolve(self) -> Callable[..., int]:
         """Import the module and return the handler function."""
-        module, _, name = self._path.rpartition(".")
+        module, _, name = self.path.rpartition(".")
         handler: Callable[..., int] = getattr(import_module(f"raftkv.cli.{module}"), name)
         return handler
 
@@ -89,21 +89,6 @@ def _terminal_width() -> int:
     return (columns or 80) - 2
 
 
-class _TurnOff(argparse.Action):
-    """The action of ``--SWITCH=false``. It leaves a mark, because it also overrides the switch's variable."""
-
-    def __call__(
-        self, parser: Any, namespace: argparse.Namespace, values: Any, option: str | None = None
-    ) -> None:
-        setattr(namespace, self.dest, False)
-        setattr(namespace, f"{self.dest}_was_turned_off", True)
-
-
-def is_turned_off(arguments: argparse.Namespace, dest: str) -> bool:
-    """Return whether a switch was given the value false, and not merely left out."""
-    return hasattr(arguments, f"{dest}_was_turned_off") and not getattr(arguments, dest)
-
-
 class Parser(argparse.ArgumentParser):
     """Argument parser that follows etcdctl's conventions and suggests corrections for mistyped words.
 
@@ -112,7 +97,8 @@ class Parser(argparse.ArgumentParser):
     replaces the generated help. ``overrides`` holds subcommands that take the place of the first positional
     argument, as ``check`` does in ``raftkv history check``. With ``single_dash``, ``-name`` means
     ``--name``, as in Go programs. With ``is_group``, a subcommand's options may come before its name, as in
-    ``endpoint --cluster status``.
+    ``endpoint --cluster status``. ``add_hidden`` adds options that the help leaves out; it runs only if this
+    parser is used, so that many of them do not slow down other subcommands.
     """
 
     def __init__(
@@ -123,6 +109,7 @@ class Parser(argparse.ArgumentParser):
         single_dash: bool = False,
         is_group: bool = False,
         overview: str = "",
+        add_hidden: Callable[["Parser"], None] | None = None,
         **options: Any,
     ) -> None:
         super().__init__(*args, **{"allow_abbrev": False, "formatter_class": HelpFormatter, **options})
@@ -132,6 +119,7 @@ class Parser(argparse.ArgumentParser):
         self._single_dash = single_dash
         self._is_group = is_group
         self._overview = overview
+        self._add_hidden = add_hidden
         self._words: list[str] = []
 
     def subcommands(self) -> dict[str, "Parser"]:
@@ -200,6 +188,9 @@ class Parser(argparse.ArgumentParser):
             self.exit(Exit.USAGE)
         if words and words[0] in self.overrides:
             return self.overrides[words[0]].parse_known_args(words[1:], namespace)
+        if self._add_hidden:
+            self._add_hidden(self)
+            self._add_hidden = None
         if self._takes_program:
             namespace = argparse.Namespace() if namespace is None else namespace
             split = words.index("--") if "--" in words else len(words)
@@ -209,7 +200,7 @@ class Parser(argparse.ArgumentParser):
             words = [f"-{word}" if f"-{word.partition('=')[0]}" in known else word for word in words]
         if self._is_group:
             words = self._subcommand_first(words)
-        words = self._with_switch_values(words)
+        words = self._with_values_as_in_go(words)
         self._words = words
         ordered = self._options_first(words) if self._intermixed else words
         namespace, unknown = super().parse_known_args(ordered, namespace)
@@ -237,25 +228,42 @@ class Parser(argparse.ArgumentParser):
             return [words[index], *words[:index], *words[index + 1 :]]
         return words
 
-    def _with_switch_values(self, words: list[str]) -> list[str]:
-        """Accept a value after a switch, as Go does: ``--prefix=true`` or ``--prefix=0``.
+    def _with_values_as_in_go(self, words: list[str]) -> list[str]:
+        """Rewrite what Go takes and argparse does not: ``--password -Xk3q``, and ``--prefix=False``.
 
-        argparse has no such form, so ``--prefix=false`` becomes an option of its own.
+        A value that is itself an option of this parser needs ``=``, because more likely one was forgotten.
         """
         known, ends = self._option_string_actions, {"--", *self.subcommands()}
-        own = list(takewhile(lambda word: word not in ends, words))
-        for index, word in enumerate(own):
+        done, rest = [], list(words)
+        while rest and rest[0] not in ends:
+            word = rest.pop(0)
             flag, equals, text = word.partition("=")
             action = known.get(flag)
-            if not equals or action is None or action.nargs != 0 or action.const not in (True, "true"):
-                continue
-            if (is_on := parse_switch(text)) is None:
-                self.fail(f"{word}: write {flag}, {flag}=true or {flag}=false")
-            own[index] = flag if is_on else f"{flag}=false"
-            if own[index] not in known:
-                hidden: dict[str, Any] = {"default": argparse.SUPPRESS, "help": argparse.SUPPRESS}
-                self.add_argument(own[index], dest=action.dest, action=_TurnOff, nargs=0, **hidden)
-        return [*own, *words[len(own) :]]
+            if action is None:
+                done.append(word)
+            elif equals and action.nargs == 0 and action.dest not in ("help", "version"):
+                done.append(self._switch_option(action, flag, text))
+            elif equals or action.nargs is not None or not rest:
+                done.append(word)
+            elif rest[0] != "--" and rest[0].partition("=")[0] not in known:
+                value = rest.pop(0)
+                done += [f"{flag}={value}"] if value.startswith("-") else [flag, value]
+            else:
+                done.append(word)
+        return [*done, *rest]
+
+    def _switch_option(self, action: argparse.Action, flag: str, text: str) -> str:
+        """Return the option for a switch with a value. ``--prefix=false`` becomes an option of its own."""
+        if (is_on := parse_switch(text)) is None:
+            self.fail(f"{flag}={text}: write {flag}, {flag}=true or {flag}=false")
+        if is_on:
+            return flag
+        if isinstance(action, argparse.BooleanOptionalAction):
+            return next(other for other in action.option_strings if other != flag)
+        if (option := f"{flag}=false") not in self._option_string_actions:
+            hidden: dict[str, Any] = {"default": argparse.SUPPRESS, "help": argparse.SUPPRESS}
+            self.add_argument(option, dest=action.dest, action="store_false", **hidden)
+        return option
 
     def _options_first(self, words: Iterable[str]) -> list[str]:
         """Move options to the front. Otherwise argparse finds no value in ``put KEY --prev-kv VALUE``."""
@@ -372,6 +380,13 @@ def non_negative(text: str) -> int:
     return int(text)
 
 
+def true_or_false(text: str) -> str:
+    """Return "true" or "false" for any of Go's spellings. This is an argument type for argparse."""
+    if (is_on := parse_switch(text)) is None:
+        raise argparse.ArgumentTypeError(f"{text!r} is neither true nor false")
+    return "true" if is_on else "false"
+
+
 def local_member(text: str) -> str:
     """Accept any name. This argument type only tells the completion to offer the local cluster's members."""
     return text
@@ -462,7 +477,7 @@ _CLIENT_OPTIONS: dict[str, dict[str, Any]] = {
     "--json": {"action": "store_true", "help": "print results and errors as JSON"},
     "--data": {
         "metavar": "DIR",
-        "help": "directory of the local cluster (default: $RAFTKV_DATA, else .raftkv)",
+        "help": "directory of the local cluster (default: $RAFTKV_DATA, else the nearest .raftkv)",
     },
 }
 
@@ -494,11 +509,11 @@ def add_client_options(parser: argparse.ArgumentParser, *, with_defaults: bool) 
 
     As in etcdctl they are accepted before and after the subcommand, so both parsers have them. Only the
     top-level parser sets defaults; a subcommand's defaults would overwrite what was given before it.
+    A switch that is not given is None, so that its variable can decide.
     """
     group = parser.add_argument_group("client options", CLIENT_OPTIONS_NOTE)
     for names, options in _CLIENT_OPTIONS.items():
-        default = False if options.get("action") == "store_true" else None
-        group.add_argument(*names.split(), default=default if with_defaults else argparse.SUPPRESS, **options)
+        group.add_argument(*names.split(), default=None if with_defaults else argparse.SUPPRESS, **options)
 
 
 def client_option_words(arguments: argparse.Namespace) -> list[str]:
@@ -510,7 +525,7 @@ def client_option_words(arguments: argparse.Namespace) -> list[str]:
         value = getattr(arguments, dest)
         if value is True:
             words.append(name)
-        elif is_turned_off(arguments, dest):
+        elif value is False:
             words.append(f"{name}=false")
         elif value:
             words += [f"{name}={one}" for one in (value if isinstance(value, list) else [value])]

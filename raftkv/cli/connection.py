@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from raftkv.cli.args import LEADER, OUTPUT_FORMATS, is_turned_off, parse_seconds
+from raftkv.cli.args import LEADER, OUTPUT_FORMATS, parse_seconds
 from raftkv.errors import ConfigError
 from raftkv.text.switches import parse_switch
 from raftkv.tls.trust import Tls
@@ -31,13 +31,24 @@ DIAL_TIMEOUT_SECONDS = 2.0
 SEARCH_SHARE = 0.9
 """The part of a command's timeout that the search for a majority may use. The request gets the rest."""
 
+READ_ONLY_HANDLERS = frozenset(
+    {
+        *("kv.keys.get", "kv.watch.run", "kv.history.history", "kv.history.diff", "kv.export.export_keys"),
+        *("kv.leases.time_to_live", "kv.leases.list_leases", "admin.members.list_members"),
+        *("admin.endpoint.health", "admin.endpoint.status", "admin.endpoint.hash_kv"),
+        *("admin.maintenance.alarm_list", "admin.snapshot.save", "admin.auth.status"),
+        *("admin.auth.get_user", "admin.auth.list_users", "admin.auth.get_role", "admin.auth.list_roles"),
+    }
+)
+"""The subcommands that may go on with a warning if it is unclear which cluster is meant."""
+
 
 def resolve_output_options(arguments: argparse.Namespace) -> None:
     """Resolve the output options from their flags and environment variables. Raises ConfigError."""
     form = arguments.write_out or os.environ.get("RAFTKV_WRITE_OUT", "")
     if form not in ("", *OUTPUT_FORMATS):
         raise ConfigError(f"RAFTKV_WRITE_OUT={form}: use {', '.join(OUTPUT_FORMATS)}")
-    arguments.json = arguments.json or form == "json"
+    arguments.json = bool(arguments.json) or form == "json"
     arguments.write_out = "json" if arguments.json else form or "simple"
     arguments.hex = _is_on(arguments, "hex")
 
@@ -127,7 +138,7 @@ def _client(
 def connect_to_destination(arguments: argparse.Namespace) -> "SyncClient":
     """Return the client for the destination of ``make-mirror``. Raises ConfigError.
 
-    Without ``--dest-*`` options for TLS, or for the user, the source's apply.
+    It gets none of the source's credentials. Without TLS options of its own, it is verified as the source is.
     """
     tls = _destination_tls(arguments)
     options = connection_options(arguments)._replace(token="")  # the source's token is not the other's
@@ -136,14 +147,15 @@ def connect_to_destination(arguments: argparse.Namespace) -> "SyncClient":
     elif arguments.dest_password:
         raise ConfigError("--dest-password needs --dest-user")
     else:
-        login = credentials(arguments)
+        login = None
     return _client(arguments, arguments.destination.split(","), options, login, tls)
 
 
 def _destination_tls(arguments: argparse.Namespace) -> Tls | None:
     if arguments.dest_cacert or arguments.dest_cert or arguments.dest_key or arguments.dest_tls:
         return Tls(arguments.dest_cacert or "", arguments.dest_cert or "", arguments.dest_key or "")
-    return tls_settings(arguments) if arguments.dest_tls is None else None
+    source = tls_settings(arguments) if arguments.dest_tls is None else None
+    return None if source is None else Tls(source.cacert, trusts_all=source.trusts_all)
 
 
 def select_destination(arguments: argparse.Namespace) -> None:
@@ -152,7 +164,7 @@ def select_destination(arguments: argparse.Namespace) -> None:
     arguments.cacert, arguments.cert, arguments.cert_key, arguments.insecure_skip_tls_verify = tls or Tls()
     arguments.secure_transport = tls is not None and not any(tls)
     arguments.endpoint, arguments.data = [arguments.destination], None
-    arguments.user = arguments.dest_user or arguments.user
+    arguments.user = arguments.dest_user
 
 
 def connection_options(arguments: argparse.Namespace) -> "ConnectionOptions":
@@ -196,11 +208,14 @@ def _given_tls(arguments: argparse.Namespace) -> Tls | None:
 def credentials(arguments: argparse.Namespace) -> tuple[str, str] | None:
     """Return the user name and password, or None if no user is given.
 
-    Prompts for a missing password. Raises ConfigError if the prompt gets no input.
+    Prompts for a missing password, once per command. Raises ConfigError if the prompt gets no input.
     """
-    user = arguments.user or os.environ.get("RAFTKV_USER", "")
-    password = arguments.password or os.environ.get("RAFTKV_PASSWORD")
-    return _login(user, password, "set RAFTKV_PASSWORD, or give --password")
+    if not hasattr(arguments, "resolved_login"):
+        user = arguments.user or os.environ.get("RAFTKV_USER", "")
+        password = arguments.password or os.environ.get("RAFTKV_PASSWORD")
+        arguments.resolved_login = _login(user, password, "set RAFTKV_PASSWORD, or give --password")
+    login: tuple[str, str] | None = arguments.resolved_login
+    return login
 
 
 def _login(user: str, separate_password: str | None, advice: str) -> tuple[str, str] | None:
@@ -221,34 +236,47 @@ def _login(user: str, separate_password: str | None, advice: str) -> tuple[str, 
 def endpoints(arguments: argparse.Namespace) -> list[str]:
     """Return the given client URLs, or else the local cluster's, or else the default URL.
 
-    The first call warns if the environment suggests that the user expects another cluster.
+    If the user may mean another cluster, this raises ConfigError. An anonymous read only gets a warning.
     """
     if arguments.discovery:
         raise ConfigError("--discovery-srv is not supported: list the members in --endpoints")
     urls = _chosen_endpoints(arguments)
-    if not getattr(arguments, "has_warned", False):
-        arguments.has_warned = True
-        _warn_of_etcdctl_variables(arguments, urls)
-        _warn_of_foreign_port(arguments, urls)
+    if not getattr(arguments, "is_cluster_checked", False):
+        if doubt := _doubt(arguments, urls):
+            _refuse_or_warn(arguments, urls, doubt)
+        else:
+            _warn_of_etcdctl_variables(arguments, urls)
+        arguments.is_cluster_checked = True
     return urls
 
 
-def _warn_of_foreign_port(arguments: argparse.Namespace, urls: list[str]) -> None:
-    """Warn if a command falls back to the usual port, although RAFTKV_PORTS asks for other ports."""
-    ports = os.environ.get("RAFTKV_PORTS", "")
-    if not ports or given_endpoints(arguments) or local_layout(arguments):
-        return
-    from raftkv.lab.cluster.advice import for_missing_cluster
-    from raftkv.lab.cluster.layout import DEFAULT_PORTS
+def _doubt(arguments: argparse.Namespace, urls: list[str]) -> str:
+    """Return why the user may mean another cluster than the one at ``urls``, or ""."""
+    if arguments.data or given_endpoints(arguments):
+        return ""
+    if of_etcdctl := os.environ.get("ETCDCTL_ENDPOINTS", "").strip():
+        named = {_loopback_port(url.strip()) for url in of_etcdctl.split(",")}
+        if named.isdisjoint(map(_loopback_port, urls)):
+            return "ETCDCTL_ENDPOINTS names another cluster, and raftkv does not read it"
+    if local_layout(arguments):
+        return ""
+    from raftkv.lab.cluster.advice import doubt_about_usual_port  # slow to import
 
-    if str(DEFAULT_PORTS[0]) not in (port.strip() for port in ports.split(",")):
-        print(
-            f"raftkv: warning: there is no local cluster here, so this goes to {urls[0]}, which may be "
-            f"someone else's: you have set RAFTKV_PORTS={ports}",
-            *for_missing_cluster().splitlines(),
-            sep="\n  ",
-            file=sys.stderr,
-        )
+    return doubt_about_usual_port(cluster_directory(arguments))
+
+
+def _refuse_or_warn(arguments: argparse.Namespace, urls: list[str], doubt: str) -> None:
+    from raftkv.lab.cluster.advice import for_missing_cluster
+
+    lines = [
+        f"{','.join(urls)} may not be the cluster that you mean: {doubt}",
+        "choose one with --endpoints URL or --data DIR",
+        *([] if local_layout(arguments) else for_missing_cluster().splitlines()),
+    ]
+    sends_secret = arguments.user or os.environ.get("RAFTKV_USER") or connection_options(arguments).token
+    if sends_secret or arguments.run.path not in READ_ONLY_HANDLERS:
+        raise ConfigError("nothing was sent, because " + "\n  ".join(lines))
+    print("raftkv: warning: " + "\n  ".join(lines), file=sys.stderr)
 
 
 def _warn_of_etcdctl_variables(arguments: argparse.Namespace, urls: list[str]) -> None:
@@ -340,13 +368,23 @@ def local_layout(arguments: argparse.Namespace) -> "Layout | None":
     return layout
 
 
+def cluster_directory(arguments: argparse.Namespace) -> Path:
+    """Return the local cluster's directory. A subcommand that creates or deletes one looks in no parent."""
+    from raftkv.lab.cluster.layout import default_root, nearest_root
+
+    if arguments.data:
+        return Path(arguments.data)
+    find = default_root if getattr(arguments, "creates_or_deletes", False) else nearest_root
+    return find(os.environ, Path.cwd())
+
+
 def find_layout(arguments: argparse.Namespace) -> "Layout | None":
     """Return the local cluster, if there is one. Raises NoCluster if ``--data`` is given and has none."""
     from raftkv.lab.cluster.errors import NoCluster
-    from raftkv.lab.cluster.layout import default_root, load
+    from raftkv.lab.cluster.layout import load
 
     try:
-        return load(Path(arguments.data or default_root(os.environ, Path.cwd())))
+        return load(cluster_directory(arguments))
     except NoCluster:
         if arguments.data:
             raise
@@ -398,8 +436,8 @@ def parse_timeout(text: str, name: str, *, allow_zero: bool = False) -> float:
 
 def _is_on(arguments: argparse.Namespace, switch: str) -> bool:
     """Return the value of a switch, or that of its variable if it is not given."""
-    variable = os.environ.get(f"RAFTKV_{switch.upper()}", "").lower() in ("1", "t", "true")
-    return getattr(arguments, switch) or (variable and not is_turned_off(arguments, switch))
+    given = getattr(arguments, switch)
+    return bool(parse_switch(os.environ.get(f"RAFTKV_{switch.upper()}", "")) if given is None else given)
 
 
 def _print_request(url: str, body: bytes) -> None:

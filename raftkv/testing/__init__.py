@@ -10,6 +10,8 @@ from raftkv.lazy import importing
 
 if TYPE_CHECKING:
     from raftkv.testing.cluster import BlockingCluster, LocalCluster
+    from raftkv.testing.proxy import ClientProxy
 
-__all__ = ["BlockingCluster", "LocalCluster"]
-__getattr__ = importing(__name__, dict.fromkeys(__all__, "cluster"))  # pytest always imports this package
+__all__ = ["BlockingCluster", "ClientProxy", "LocalCluster"]
+# pytest always imports this package, so it loads its modules on first use.
+__getattr__ = importing(__name__, dict.fromkeys(__all__, "cluster") | {"ClientProxy": "proxy"})

@@ -1,7 +1,8 @@
 """Clusters of member processes for tests, with an asynchronous and a blocking interface."""
 
 import asyncio
-from collections.abc import Callable, Sequence
+import re
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, Self, TypeVar
@@ -9,17 +10,24 @@ from typing import TYPE_CHECKING, Self, TypeVar
 from raftkv.client import LeaseNotFound, SyncClient, Unreachable
 from raftkv.lab import cluster as local
 from raftkv.lab.cluster import free_ports, launcher
-from raftkv.lab.cluster.errors import NotHealthy
+from raftkv.lab.cluster.errors import NotHealthy, UnknownMember, WrongArguments
 from raftkv.lab.cluster.fault_client import ClusterFaults
 from raftkv.lab.cluster.fault_text import cuts_between, parse_groups, parse_links
 from raftkv.lab.cluster.processes import wait_until
 from raftkv.lab.cluster.status import ClusterView
 from raftkv.lab.cluster.watchdog import CLUSTER, Watchdog
+from raftkv.testing.proxy import ClientProxy
 
 if TYPE_CHECKING:
     from raftkv.client.blocking import DualClient
 
 T = TypeVar("T")
+
+Name = str | int
+Names = Name | Collection[Name]
+Groups = Names | Collection[Collection[Name]]
+
+LEADER = "leader"
 
 LEADER_SECONDS = 30.0
 """Seconds to wait for a leader. An election takes one or two election timeouts."""
@@ -37,7 +45,8 @@ class BlockingCluster:
 
     ``heartbeat`` and ``election`` are in milliseconds, and shorter than a server's defaults to keep tests
     fast. ``flags`` are extra flags for ``raftkv serve``, and ``core`` is its ``--core``. Members are named as
-    ``n1`` or ``1``. All processes and files are removed after the block, even if the test process is killed.
+    ``n1``, ``1`` or ``leader``, and several as a list. All processes and files are removed after the block,
+    even if the test process is killed.
 
     Methods raise ``raftkv.lab.cluster.LocalError``: UnknownMember for a wrong name, MemberDied, with the
     cause or its log, for a member that fails to start, and NotHealthy if there is no leader in time.
@@ -57,6 +66,7 @@ class BlockingCluster:
         self._core = core
         self._cluster: local.LocalCluster | None = None
         self._watchdog: Watchdog | None = None
+        self._proxies: dict[str, ClientProxy] = {}
 
     # ---------------------------------------------------------------- lifecycle
 
@@ -89,6 +99,8 @@ class BlockingCluster:
         """Stop all members, including paused ones, and delete their data. Blocks; safe to call twice."""
         cluster, self._cluster = self._cluster, None
         try:
+            while self._proxies:
+                self._proxies.popitem()[1].close()
             if cluster is not None:
                 cluster.down()
         finally:
@@ -107,11 +119,11 @@ class BlockingCluster:
         """The members' client URLs, in the same order as ``names``."""
         return [member.client_url for member in self._running().layout.members]
 
-    def url(self, name: str) -> str:
+    def url(self, name: Name) -> str:
         """Return the client URL of one member."""
-        return self._running().layout.member(name).client_url
+        return self._running().layout.member(self._name(name)).client_url
 
-    def client(self, *names: str, timeout: float = 10.0) -> "DualClient":
+    def client(self, *names: Names, timeout: float = 10.0) -> "DualClient":
         """Return a client that tries the named members in order, or all members.
 
         ``async with`` gives a ``Client``, and ``with`` a ``BlockingClient``.
@@ -119,12 +131,20 @@ class BlockingCluster:
         from raftkv.client.blocking import DualClient
 
         tls = self._running().layout.members[0].tls
-        return DualClient([self.url(name) for name in names or self.names], timeout=timeout, tls=tls)
+        urls = [self.url(name) for some in names or self.names for name in self._names(some)]
+        return DualClient(urls, timeout=timeout, tls=tls)
 
-    def log(self, name: str, lines: int = 50) -> str:
+    def proxy(self, name: str = "") -> ClientProxy:
+        """Return a proxy that can cut its clients off from the cluster. Each name has its own."""
+        if name not in self._proxies:
+            self._proxies[name] = ClientProxy(self._running().layout.members)
+            self._update_proxies()
+        return self._proxies[name]
+
+    def log(self, name: Name, lines: int = 50) -> str:
         """Return the last lines of a member's log."""
         layout = self._running().layout
-        return "\n".join(launcher.tail(layout.log(layout.member(name)), lines).lines)
+        return "\n".join(launcher.tail(layout.log(layout.member(self._name(name))), lines).lines)
 
     def look(self) -> ClusterView:
         """Return the current status of every member."""
@@ -150,52 +170,68 @@ class BlockingCluster:
         """Wait until all members are healthy and follow one leader."""
         self._running().wait_healthy()
 
-    def kill(self, name: str) -> None:
+    def kill(self, name: Names) -> None:
         """Crash a member with SIGKILL."""
-        self._running().kill(name)
+        for one in self._names(name):
+            self._running().kill(one)
+        self._update_proxies()
 
-    def stop(self, name: str) -> None:
+    def stop(self, name: Names) -> None:
         """Stop a member with SIGTERM. A leader transfers its leadership first."""
-        self._running().stop(name)
+        for one in self._names(name):
+            self._running().stop(one)
+        self._update_proxies()
 
-    def restart(self, name: str) -> bool:
+    def restart(self, name: Names) -> bool:
         """Restart a member with its data, stopping it first if necessary. Return whether it has a leader."""
-        return self._running().restart(name)
+        has_leader = False
+        for one in self._names(name, may_be_leader=False):
+            has_leader = self._running().restart(one)
+        self._update_proxies()
+        return has_leader
 
-    def pause(self, name: str) -> None:
+    def pause(self, name: Names) -> None:
         """Pause a member, as an overloaded machine or a long garbage collection would."""
-        self._running().pause(name)
+        for one in self._names(name):
+            self._running().pause(one)
 
-    def resume(self, name: str) -> None:
+    def resume(self, name: Names) -> None:
         """Resume a paused member."""
-        self._running().resume(name)
+        for one in self._names(name, may_be_leader=False):
+            self._running().resume(one)
 
-    def transfer(self, name: str) -> None:
+    def transfer(self, name: Name) -> None:
         """Transfer leadership to a member."""
-        self._running().transfer(name)
+        self._running().transfer(self._name(name))
 
     # ---------------------------------------------------------------- faults
 
-    def partition(self, groups: str, *, oneway: bool = False) -> None:
-        """Cut the links between groups, such as ``"1|2,3"``, replacing any earlier partition.
+    def partition(self, groups: Groups, *, oneway: bool = False) -> None:
+        """Cut the links between groups, replacing any earlier partition.
 
-        With ``oneway``, only messages from earlier groups to later ones are lost.
+        Write them as ``"1|2,3"`` or ``[["n1"], ["n2", "n3"]]``. A single group is cut off from all other
+        members. With ``oneway``, only messages from earlier groups to later ones are lost.
         """
-        cuts = cuts_between(parse_groups(groups, self.names), oneway=oneway)
+        sides = [groups] if isinstance(groups, Name) else list(groups)
+        separator = "," if all(isinstance(side, Name) for side in sides) else "|"
+        text = self._with_leader_named(separator.join(_joined(side, ",") for side in sides))
+        cuts = cuts_between(parse_groups(text, self.names), oneway=oneway)
         self._faults().partition(cuts)
 
-    def slow(self, link: str, seconds: float) -> None:
+    def slow(self, link: Names, seconds: float) -> None:
         """Delay the messages on a link, such as ``"1-2"``. 0 removes the delay."""
-        links = parse_links(link, self.names, oneway=False)
+        links = parse_links(self._with_leader_named(_joined(link, "-")), self.names, oneway=False)
         self._faults().slow(links, seconds * 1000)
 
-    def drop(self, link: str, share: float) -> None:
+    def drop(self, link: Names, share: float) -> None:
         """Drop this fraction (0 to 1) of the messages on a link."""
-        links = parse_links(link, self.names, oneway=False)
+        links = parse_links(self._with_leader_named(_joined(link, "-")), self.names, oneway=False)
         self._faults().drop(links, share)
 
     def heal(self) -> None:
-        """Clear all faults."""
+        """Clear all faults, and heal all proxies."""
+        for proxy in self._proxies.values():
+            proxy.heal()
         self._faults().heal()
 
     def reset(self) -> None:
@@ -204,8 +240,9 @@ class BlockingCluster:
         for name in self.names:
             cluster.resume(name)
         with suppress(Unreachable):  # all members are down, and will start without faults
-            self._faults().heal()
+            self.heal()
         cluster.up()
+        self._update_proxies()
         cluster.wait_healthy()
 
     def clear(self) -> None:
@@ -215,6 +252,30 @@ class BlockingCluster:
         for lease in client.read("/v3/lease/leases", {}).get("leases", []):
             with suppress(LeaseNotFound):  # it has just expired
                 client.write("/v3/lease/revoke", lease)
+
+    def _name(self, name: Name) -> str:
+        """Return a member's full name, after waiting for a leader if that is meant."""
+        if name == LEADER:
+            return self.leader()
+        for known in self.names:
+            if str(name) in (known, known[1:]):
+                return known
+        raise UnknownMember(f"there is no member {name!r}; use {', '.join(self.names)} or {LEADER}")
+
+    def _names(self, names: Names, *, may_be_leader: bool = True) -> list[str]:
+        words = [word.strip() for word in _joined(names, ",").split(",") if word]
+        if LEADER in words and not may_be_leader:
+            raise WrongArguments(
+                "a leader that was killed or paused no longer leads; use the name that leader() gave before"
+            )
+        return [self._name(word) for word in words]
+
+    def _with_leader_named(self, text: str) -> str:
+        return re.sub(rf"\b{LEADER}\b", lambda _: self.leader(), text)
+
+    def _update_proxies(self) -> None:
+        for proxy in self._proxies.values():
+            proxy.follow_members([member.name for member in self._running().stopped_members()])
 
     def _faults(self) -> ClusterFaults:
         return self._running().faults()
@@ -275,15 +336,19 @@ class LocalCluster:
         """The members' client URLs, in the same order as ``names``."""
         return self.blocking.urls
 
-    def url(self, name: str) -> str:
+    def url(self, name: Name) -> str:
         """Return the client URL of one member."""
         return self.blocking.url(name)
 
-    def client(self, *names: str, timeout: float = 10.0) -> "DualClient":
+    def client(self, *names: Names, timeout: float = 10.0) -> "DualClient":
         """Return a client that tries the named members in order, or all members."""
         return self.blocking.client(*names, timeout=timeout)
 
-    def log(self, name: str, lines: int = 50) -> str:
+    def proxy(self, name: str = "") -> ClientProxy:
+        """Return a proxy that can cut its clients off from the cluster. Each name has its own."""
+        return self.blocking.proxy(name)
+
+    def log(self, name: Name, lines: int = 50) -> str:
         """Return the last lines of a member's log."""
         return self.blocking.log(name, lines)
 
@@ -299,44 +364,44 @@ class LocalCluster:
         """Wait until all members are healthy and follow one leader."""
         await _in_thread(self.blocking.wait_healthy)
 
-    async def kill(self, name: str) -> None:
+    async def kill(self, name: Names) -> None:
         """Crash a member with SIGKILL."""
         await _in_thread(lambda: self.blocking.kill(name))
 
-    async def stop(self, name: str) -> None:
+    async def stop(self, name: Names) -> None:
         """Stop a member with SIGTERM. A leader transfers its leadership first."""
         await _in_thread(lambda: self.blocking.stop(name))
 
-    async def restart(self, name: str) -> bool:
+    async def restart(self, name: Names) -> bool:
         """Restart a member with its data, stopping it first if necessary. Return whether it has a leader."""
         return await _in_thread(lambda: self.blocking.restart(name))
 
-    async def pause(self, name: str) -> None:
+    async def pause(self, name: Names) -> None:
         """Pause a member, as an overloaded machine or a long garbage collection would."""
         await _in_thread(lambda: self.blocking.pause(name))
 
-    async def resume(self, name: str) -> None:
+    async def resume(self, name: Names) -> None:
         """Resume a paused member."""
         await _in_thread(lambda: self.blocking.resume(name))
 
-    async def transfer(self, name: str) -> None:
+    async def transfer(self, name: Name) -> None:
         """Transfer leadership to a member."""
         await _in_thread(lambda: self.blocking.transfer(name))
 
-    async def partition(self, groups: str, *, oneway: bool = False) -> None:
+    async def partition(self, groups: Groups, *, oneway: bool = False) -> None:
         """Cut the links between groups, such as ``"1|2,3"``, replacing any earlier partition."""
         await _in_thread(lambda: self.blocking.partition(groups, oneway=oneway))
 
-    async def slow(self, link: str, seconds: float) -> None:
+    async def slow(self, link: Names, seconds: float) -> None:
         """Delay the messages on a link, such as ``"1-2"``. 0 removes the delay."""
         await _in_thread(lambda: self.blocking.slow(link, seconds))
 
-    async def drop(self, link: str, share: float) -> None:
+    async def drop(self, link: Names, share: float) -> None:
         """Drop this fraction (0 to 1) of the messages on a link."""
         await _in_thread(lambda: self.blocking.drop(link, share))
 
     async def heal(self) -> None:
-        """Clear all faults."""
+        """Clear all faults, and heal all proxies."""
         await _in_thread(self.blocking.heal)
 
     async def reset(self) -> None:
@@ -346,6 +411,10 @@ class LocalCluster:
     async def clear(self) -> None:
         """Delete all keys and revoke all leases. Revisions and history are kept."""
         await _in_thread(self.blocking.clear)
+
+
+def _joined(names: Names, separator: str) -> str:
+    return str(names) if isinstance(names, Name) else separator.join(map(str, names))
 
 
 async def _in_thread(call: Callable[[], T]) -> T:

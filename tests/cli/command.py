@@ -3,6 +3,7 @@
 import io
 import json
 import os
+import re
 import shlex
 import signal
 import subprocess
@@ -129,10 +130,27 @@ def must(command, *words, **more):
     return done.stdout
 
 
+def steps_in(message):
+    """Return the words of each command that a message gives to be pasted. Those after "see:" only look."""
+    lines = re.findall(r"(?:(?<!see): |^ +)((?:raftkv|mv) .*)", message, re.M)
+    return [shlex.split(line) for line in lines]
+
+
+def run_steps(command, steps, **variables):
+    """Run commands as ``set -e`` would, and confirm any question."""
+    assert steps
+    for program, *words in steps:
+        if program == "mv":
+            subprocess.run([program, *words], cwd=command.directory, check=True)
+        else:
+            must(command, *words, stdin="y\n", **variables)
+
+
 def follow(command, message, goal):
-    """Run the commands that a message gives after ``goal``, and confirm any question."""
-    for line in message.partition(f"{goal}: ")[2].splitlines()[0].split("; "):
-        must(command, *shlex.split(line)[1:], stdin="y\n")
+    """Run the commands that a message gives after ``goal``."""
+    advice = re.search(rf"{re.escape(goal)}(: .*|:(\n +(raftkv|mv) .*)+)", message)
+    assert advice, message
+    run_steps(command, steps_in(advice[1]))
 
 
 def ports_text(ports: list[int]) -> str:

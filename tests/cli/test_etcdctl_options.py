@@ -5,9 +5,11 @@ import socket
 
 import pytest
 
-from raftkv.cli.connection import connect_to_destination, connection_options, endpoints
+from raftkv.cli.connection import connect_to_destination, connection_options, endpoints, select_destination
+from raftkv.cli.encoding import format_lease_id
 from raftkv.cli.exits import Exit
-from raftkv.cli.parser import build_parser
+from raftkv.cli.kv.keys import parse_lease_id
+from raftkv.cli.parser import build_parser, walk
 from raftkv.cli.transport import Connection, parse_endpoint
 from raftkv.client import SyncClient
 from raftkv.lab.cluster import free_ports
@@ -91,11 +93,70 @@ def test_keepalive_times_reach_the_socket(json_member):
         assert [connected.getsockopt(socket.IPPROTO_TCP, n) for n in (idle, socket.TCP_KEEPINTVL)] == [3, 7]
 
 
-def test_the_destination_gets_the_sources_user_only_if_it_has_none(json_member):
-    for more, name in (([], "source"), (["--dest-user", "other", "--dest-password", "p"], "other")):
+def test_the_destination_gets_only_its_own_credentials(json_member, monkeypatch):
+    monkeypatch.setenv("RAFTKV_PASSWORD", "secret")
+    for more, expected in (
+        ([], {"key": "aw==", "value": "dg=="}),
+        (["--dest-user", "other", "--dest-password", "p"], {"name": "other", "password": "p"}),
+    ):
         member = json_member({})
-        connect_to_destination(parsed("make-mirror", member.url, "--user", "source:p", *more)).put(b"k", b"v")
-        assert member.requests[0][1] == {"name": name, "password": "p"}
+        connect_to_destination(parsed("make-mirror", member.url, "--user", "source", *more)).put(b"k", b"v")
+        assert member.requests[0][1] == expected
+    arguments = parsed("make-mirror", "a:1", "--cacert", "ca", "--cert", "cert", "--key", "key")
+    select_destination(arguments)
+    assert (arguments.cacert, arguments.cert, arguments.cert_key) == ("ca", "", "")
+
+
+@pytest.mark.slow
+def test_a_destination_that_needs_a_login_names_its_own_flag(command, json_member):
+    source = json_member({"header": {"revision": "2"}, "kvs": [{"key": "YQ=="}]})
+    destination = json_member({"code": 3, "message": "etcdserver: user name is empty"}, 400)
+    assert "give --dest-user" in command("make-mirror", destination.url, "--endpoints", source.url).stderr
+
+
+def test_every_switch_takes_gos_spellings():
+    parser = build_parser()
+    for subcommand in walk(parser):
+        for action in subcommand.options:
+            flag = action.option_strings[0].partition("=")[0]
+            if action.nargs == 0 and action.dest != "version":
+                rewrite = subcommand.parser._with_values_as_in_go
+                for spellings in (("true", "True", "1", "T"), ("false", "FALSE", "0", "f")):
+                    (option,) = {rewrite([f"{flag}={text}"])[0] for text in spellings}
+                    assert option in subcommand.parser._option_string_actions, (subcommand.path, flag)
+
+
+@pytest.mark.parametrize(
+    ("line", "name", "value"),
+    [
+        ("user add a --interactive=False", "interactive", "false"),
+        ("user passwd a --interactive=T", "interactive", "true"),
+        ("up --chaos=False", "chaos", False),
+        ("up --no-chaos=0", "chaos", True),
+        ("get k --insecure-transport=False", "secure_transport", True),
+        ("make-mirror u --dest-insecure-transport=0", "dest_tls", True),
+        ("make-mirror u --dest-insecure-transport=True", "dest_tls", False),
+        ("user add a --new-user-password -Xk3q", "new_user_password", "-Xk3q"),
+        ("--password --x=1 get k", "password", "--x=1"),
+        ("member --password -w9 list", "password", "-w9"),
+        ("status --password -Xk3q", "password", "-Xk3q"),
+        ("export --prefix -a", "prefix", "-a"),
+    ],
+)
+def test_values_are_read_as_in_go(line, name, value):
+    assert getattr(parsed(*line.split()), name) == value
+
+
+def test_a_forgotten_value_does_not_swallow_the_next_flag(capsys):
+    with pytest.raises(SystemExit):
+        parsed("up", "--data", "--chaos")
+    assert "expected one argument" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("number", [5, -5, (1 << 63) - 1, -(1 << 63)])
+def test_a_lease_id_is_read_as_either_program_lists_it(number):
+    for text in (format_lease_id(number), f"{number:016x}"):
+        assert parse_lease_id(parsed("lease", "revoke", text).lease) == number
 
 
 @pytest.fixture(scope="module")

@@ -31,6 +31,7 @@ def parser():
 def here(tmp_path, monkeypatch):
     """The command in a directory with two stopped clusters: the default one, and "my second"."""
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("RAFTKV_PASSWORD", "set")
     for name in ("RAFTKV_DATA", "RAFTKV_ENDPOINTS", "RAFTKV_PROGRAM"):
         monkeypatch.delenv(name, raising=False)
     for name in (".raftkv", "my second"):
@@ -46,7 +47,8 @@ def suggest(here, parser):
     def complete(typed, hints):
         arguments = parser.parse_args(shlex.split(typed))
         with hint_options(partial(options_for_hint, arguments)), ThreadPoolExecutor(1) as pool:
-            line = pool.submit(advice.commands, hints.split("; ")).result()
+            text = pool.submit(advice.commands, hints.split("; ")).result()
+        line = "; ".join(map(str.strip, text.strip().splitlines()))
         for hint in line.split("; "):
             parser.parse_args(shlex.split(hint)[1:])
         return line.replace(shlex.quote(str(here.root)), "ROOT").replace("raftkv ", "")
@@ -85,8 +87,8 @@ def test_cluster_flags_agree_with_every_parser(parser):
         ("get k --cacert 'c a' --cert c --key k", "defrag; ps", "defrag --cacert 'c a' --cert c --key k; ps"),
         ("get k --insecure-transport=false", "defrag", "defrag --insecure-transport=false"),
         ("--endpoints a:1 --cacert c doctor", "defrag", "defrag"),
-        ("doctor", "remove n1; add", "remove n1 --data ROOT; add --data ROOT"),
-        ("up", "down; clean", "down --data ROOT; clean --data ROOT"),
+        ("doctor", "remove n1; add", "remove n1; add"),
+        ("up", "down; clean", "down; clean"),
     ],
 )
 def test_hint_gets_the_options_that_it_takes_and_lacks(suggest, typed, hints, expected):
@@ -101,11 +103,20 @@ def test_endpoints_in_the_environment_do_not_divert_a_hint(suggest, monkeypatch)
     assert suggest("get k", "compaction 5; defrag") == "compaction 5 --endpoints a:1; defrag --endpoints a:1"
 
 
-def test_down_names_a_temporary_cluster_because_it_deletes_it(here, suggest):
+def test_down_names_a_temporary_cluster_above_because_it_deletes_it(here, suggest, monkeypatch):
     target = here.root.rename(here.directory / "elsewhere")
     here.root.symlink_to(target)
     layout.save(layout.load(target)._replace(temporary=str(here.root)))
+    assert suggest("heal", "down; up") == "down; up"
+    monkeypatch.chdir(here.directory / "my second")
     assert suggest("heal", "down; up") == "down --data ROOT; up --data ROOT"
+
+
+def test_from_a_subdirectory_only_hints_that_create_or_delete_name_the_cluster(here, suggest, monkeypatch):
+    monkeypatch.chdir(here.directory / "my second")
+    assert suggest("status", "restart n1; up; kube up") == "restart n1; up --data ROOT; kube up --data ROOT"
+    assert suggest("status", "clean") == "clean --data ROOT"
+    assert suggest("clean", "up") == "up"
 
 
 def test_advice_to_delete_outlasts_the_variable(here):
@@ -165,7 +176,7 @@ def test_advice_of_make_mirror_is_for_the_cluster_that_failed(command, json_memb
     full = json_member(FULL, 429).url
     for source, destination in ((good, full), (full, good)):
         done = command("make-mirror", destination, "--endpoints", source)
-        assert f"compaction REVISION --endpoints {full}," in done.stderr
+        assert f"compaction REVISION --endpoints {full}\n" in done.stderr
 
 
 def test_advice_of_make_mirror_is_for_a_source_that_fails_after_the_copy(here, json_member, monkeypatch):
@@ -192,6 +203,7 @@ def busy_ports():
         "",
         "--core raftkv.raft.core:Raft --core-on n1 --tls --chaos --tmp",
         "--core '' --no-chaos --snapshot-count 50 --election-timeout 2000 --cors '' --host-whitelist a,b",
+        "--max-txn-ops 5 --lease-reads --strict-reconfig-check=False",
     ],
 )
 def test_advice_for_busy_ports_repeats_every_flag(flags, here, parser, busy_ports):

@@ -4,13 +4,15 @@ import asyncio
 import signal
 import subprocess
 import sys
+import threading
 from pathlib import Path
 
 import pytest
 
-from raftkv.client import NoAnswer
+from raftkv.client import NoAnswer, SyncClient, Unreachable
+from raftkv.lab.cluster import UnknownMember, WrongArguments
 from raftkv.lab.cluster.processes import wait_until
-from raftkv.testing import LocalCluster
+from raftkv.testing import BlockingCluster, LocalCluster
 
 pytestmark = pytest.mark.slow
 
@@ -85,3 +87,51 @@ async def test_reset_restarts_a_cluster_whose_members_are_all_down():
         await cluster.kill("n1")
         await cluster.reset()
         assert (await client.get("k")).value == b"kept"
+
+
+@pytest.mark.e2e
+def test_members_are_named_as_lists_and_as_the_leader():
+    with BlockingCluster(3) as cluster:
+        for groups in ([["n1"], ["n2", 3]], ("n2", "n3"), 1):
+            cluster.partition(groups)
+            assert cluster.leader() != "n1"
+            cluster.reset()
+        for fault in (cluster.partition, cluster.pause, cluster.kill):
+            old = cluster.leader()
+            fault("leader")
+            assert cluster.leader() != old
+            cluster.reset()
+        cluster.slow(["n1", 2], 0.001)
+        cluster.drop("leader", 0)
+        with pytest.raises(UnknownMember, match="use n1, n2, n3 or leader"):
+            cluster.kill(["n1", "follower"])
+        with pytest.raises(WrongArguments, match="no longer leads"):
+            cluster.restart("leader")
+        cluster.kill(["n2", "n3"])
+        assert [bool(member.member_id) for member in cluster.look().members] == [True, False, False]
+        assert cluster.restart(["n2", "n3"])
+
+
+@pytest.mark.e2e
+def test_a_proxy_cuts_off_only_its_own_clients():
+    with BlockingCluster(1) as cluster:
+        cut, other = cluster.proxy("a"), cluster.proxy("b")
+        assert cluster.proxy("a") is cut
+        client = SyncClient(cut.urls, SECONDS)
+        for heal in (cut.heal, cluster.heal, cluster.reset):
+            cut.cut()
+            cut.cut()
+            with pytest.raises(NoAnswer):
+                SyncClient(cut.urls, 0.2, 0.2).get(b"k")
+            SyncClient(other.urls, SECONDS).put(b"k", b"v")
+            heal()
+            assert client.get(b"k") == b"v"
+        cluster.kill("n1")
+        with pytest.raises(Unreachable):  # and not an unknown outcome
+            client.put(b"k", b"w")
+        cluster.restart("n1")
+        assert client.get(b"k") == b"v"
+        cut.cut()
+    with pytest.raises(Unreachable):
+        client.get(b"k")
+    assert not any(thread.name == "raftkv-proxy" for thread in threading.enumerate())

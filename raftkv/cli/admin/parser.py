@@ -15,6 +15,7 @@ from raftkv.cli.args import (
     parent,
     positive,
     subcommand,
+    true_or_false,
 )
 from raftkv.cli.kv.parser import CONSISTENCY_LEVELS, add_range_arguments
 
@@ -180,6 +181,7 @@ def _add_user(subparsers: Any) -> None:
             nargs="?",
             const="true",
             default="true",
+            type=true_or_false,
             choices=("true", "false"),
             metavar="true|false",
             help="prompt for the password on a terminal; false: always read it from stdin (default: true)",

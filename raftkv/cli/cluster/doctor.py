@@ -12,10 +12,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raftkv import __version__
 from raftkv.cli.admin.flags import unknown_variables
-from raftkv.cli.cluster.lifecycle import clients_of, cluster_directory
-from raftkv.cli.cluster.logs import lines_of
+from raftkv.cli.cluster.lifecycle import clients_of
 from raftkv.cli.cluster.view import ClusterStatus
-from raftkv.cli.connection import refuse_other_endpoints
+from raftkv.cli.connection import cluster_directory, credentials, refuse_other_endpoints
 from raftkv.cli.encoding import escape_controls, revision_of
 from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.output import format_size, print_json
@@ -26,7 +25,7 @@ from raftkv.lab.cluster.clients import Clients
 from raftkv.lab.cluster.errors import command_hint, first_sentence
 from raftkv.lab.cluster.fault_text import in_one_line
 from raftkv.lab.cluster.launcher import tail
-from raftkv.lab.cluster.layout import Layout, MemberPlace, plan
+from raftkv.lab.cluster.layout import MARKER, Layout, MemberPlace, members_with_data, names_of, plan
 from raftkv.lab.cluster.serving import serving_pid
 from raftkv.lab.cluster.status import needs_login
 
@@ -59,7 +58,8 @@ def run(arguments: argparse.Namespace) -> int:
     """Run all checks. The exit code is 0 if none found a problem."""
     refuse_other_endpoints(arguments)
     root = cluster_directory(arguments)
-    found = list(examine(root, clients_of(arguments)))
+    login = credentials(arguments)
+    found = list(examine(root, clients_of(arguments), user=login[0] if login else ""))
     problems = [finding for finding in found if finding.advice]
     if arguments.json:
         print_json({"well": not problems, "findings": [finding._asdict() for finding in found]})
@@ -76,12 +76,18 @@ def run(arguments: argparse.Namespace) -> int:
     return Exit.FAILED if problems else Exit.OK
 
 
-def examine(root: Path, clients: Clients) -> Iterator[Finding]:
-    """Check this machine, and the cluster in ``root`` if there is one."""
+def examine(root: Path, clients: Clients, user: str = "") -> Iterator[Finding]:
+    """Check this machine, and the cluster in ``root`` if there is one. ``clients`` log in as ``user``.
+
+    Each cause is one problem, so a symptom is reported only if no cause has been found for it.
+    """
     yield from _machine(root)
     try:
         cluster = LocalCluster.open(root, clients=clients)
     except NoCluster:
+        if layout := members_with_data(root):
+            yield _lost_marker(layout)
+            return
         yield Finding(f"no cluster in {root}; start one with: {command_hint('up')}")
         yield from map(Finding, advice.for_missing_cluster().splitlines())
         usual = plan(root, 3)
@@ -99,8 +105,10 @@ def examine(root: Path, clients: Clients) -> Iterator[Finding]:
         explained += diagnosis.causes
         yield from _absent_members(diagnosis, stopped)
     if len(stopped) < len(cluster.layout.members):
-        yield from _alarms(cluster, status)
-        yield from _replication(status)
+        is_anyone_absent = bool(cluster.silent_members()) or not all(one.name for one in listed)
+        yield from _leader(status, is_anyone_absent=is_anyone_absent)
+        yield from _alarms(cluster, status, user)
+        yield from _replication(status, has_user=bool(user))
     yield from _logs(cluster.layout, [member for member in cluster.layout.members if member not in explained])
 
 
@@ -145,6 +153,17 @@ def _fsync_seconds(directory: Path) -> float:
 # ---------------------------------------------------------------- the cluster
 
 
+def _lost_marker(layout: Layout) -> Finding:
+    from raftkv.lab.cluster import recovery  # imports much of the server
+
+    problem = f"{layout.root} has the data of {names_of(layout.members)}, but no {MARKER}"
+    if pids := [str(process.pid) for process in LocalCluster(layout).processes() if process.pid]:
+        return Finding(
+            problem, f"put that file back, or stop the members and ask again: kill {' '.join(pids)}"
+        )
+    return Finding(problem, recovery.for_lost_marker(layout))
+
+
 def _processes(cluster: LocalCluster, status: ClusterStatus) -> Iterator[Finding]:
     """Report each member's process."""
     layout, stopped = cluster.layout, cluster.stopped_members()
@@ -156,7 +175,7 @@ def _processes(cluster: LocalCluster, status: ClusterStatus) -> Iterator[Finding
         elif view.is_learner:
             promote = [f"member promote {member.name}"]
             cure = advice.commands(advice.with_login(promote) if needs_login([member]) else promote)
-            yield Finding(f"{member.name} is a learner, which has no vote", f"promote it with: {cure}")
+            yield Finding(f"{member.name} is a learner, which has no vote", f"promote it with:{cure}")
         elif member not in stopped:
             yield Finding(f"{member.name} is running (pid {process.pid or serving_pid(layout, member)})")
 
@@ -185,81 +204,95 @@ def _absent_members(diagnosis: "Diagnosis", stopped: Sequence[MemberPlace]) -> I
         yield Finding("; ".join(problems), cure)
 
 
-def _replication(status: ClusterStatus) -> Iterator[Finding]:
-    view, sight = status.view, status.sight
-    assert sight is not None, "connectivity was requested"
-    if view.leader:
-        yield Finding(f"{view.leader} is the leader")
+def _leader(status: ClusterStatus, *, is_anyone_absent: bool) -> Iterator[Finding]:
+    assert status.sight is not None, "connectivity was requested"
+    faults = status.sight.faults
+    if faults:
+        yield Finding(f"injected faults: {in_one_line(faults)}", f"clear them with: {command_hint('heal')}")
+    if status.view.leader:
+        yield Finding(f"{status.view.leader} is the leader")
+    elif faults or is_anyone_absent:
+        yield Finding("no leader", unchecked="the alarms")
     else:
         yield Finding("no leader", "a majority of the members must be running and connected")
-    if sight.faults:
-        yield Finding(
-            f"injected faults: {in_one_line(sight.faults)}", f"clear them with: {command_hint('heal')}"
-        )
+
+
+def _replication(status: ClusterStatus, *, has_user: bool) -> Iterator[Finding]:
+    view, sight = status.view, status.sight
+    assert sight is not None, "connectivity was requested"
     answering = [member for member in view.members if member.member_id]
     if untold := [member.name for member in answering if sight.members[member.name].sees is None]:
+        needed = "a leader and a login as root" if has_user else "a leader and --user root"
         yield Finding(
-            f"no list of connections from {', '.join(untold)}; with authentication, that needs a leader and "
-            f"--user root",
+            f"no list of connections from {', '.join(untold)}; with authentication, that needs {needed}",
             unchecked="the connections between members",
         )
+    if sight.faults or not view.leader:
+        return
+    broken_links = []
     for member in answering:
         sees = sight.members[member.name].sees
         accounted_for = (member.name, *(sees or ()), *untold)  # only the sender reports a connection
         missing = [other.name for other in answering if other.name not in accounted_for]
         if sees is not None and missing:
-            yield Finding(
-                f"{member.name} receives no messages from {', '.join(missing)}",
-                "check the members' logs and any injected faults",
-            )
-        if member.reason:
+            broken_links.append(f"{member.name} receives no messages from {', '.join(missing)}")
+        elif member.reason and not member.has_alarm:
             yield Finding(f"{member.name}: {member.reason}", f"see: {command_hint(f'logs {member.name}')}")
-        if (view.lag(member) or 0) > MAX_LAG_ENTRIES:
+        elif (view.lag(member) or 0) > MAX_LAG_ENTRIES:
             yield Finding(
                 f"{member.name} is {view.lag(member)} entries behind",
                 "wait for it to catch up; if the lag does not shrink, check its log",
             )
+    if broken_links:
+        yield Finding("; ".join(broken_links), f"see: {command_hint('logs')}")
 
 
-def _alarms(cluster: LocalCluster, status: ClusterStatus) -> Iterator[Finding]:
-    names = {member.member_id: member.name for member in status.view.members}
-    if not status.view.leader:
+def _alarms(cluster: LocalCluster, status: ClusterStatus, user: str) -> Iterator[Finding]:
+    """Report each type of alarm once. This is also the check of the login."""
+    view = status.view
+    if not view.leader:
         return  # alarms cannot be read without one, and that is already reported
-    leader = cluster.layout.member(status.view.leader)
+    leader = cluster.layout.member(view.leader)
     client = cluster.clients.of([leader], 2.0)
     try:
         alarms, revision = client.alarms(), revision_of(client.status())
     except RaftKvError as error:
-        text = f"{status.view.leader} did not list the alarms: {error}"
-        if isinstance(error, Refused) and exit_for(error) != Exit.NO_LEADER:
-            text = f"listing alarms needs authentication ({error}); give --user root"
-        yield Finding(text, unchecked="the alarms")
+        is_login_refused = isinstance(error, Refused) and exit_for(error) != Exit.NO_LEADER
+        if is_login_refused and user:
+            yield Finding(f"cannot log in as {user}: {error}", "check the user's name and password")
+        elif shown := sorted({member.alarm for member in view.members if member.alarm}):
+            again = advice.commands(advice.with_login(["doctor"]) if is_login_refused else ["doctor"])
+            yield Finding(f"alarm {', '.join(shown)} blocks writes", f"for the cure, see:{again}")
+        elif is_login_refused:
+            yield Finding("listing alarms needs authentication; give --user root", unchecked="the alarms")
+        else:
+            yield Finding(f"{view.leader} did not list the alarms: {error}", unchecked="the alarms")
         return
+    names = {member.member_id: member.name for member in view.members}
     steps = [f"compaction --physical {revision}", "defrag --cluster", "alarm disarm"]
     comparing = ["endpoint hashkv --cluster"]
     if alarms and needs_login([leader]):
         steps, comparing = advice.with_login(steps), advice.with_login(comparing)
-    for member, alarm in alarms:
-        if alarm == "NOSPACE":
-            cure = f"discard the history, unless you just did, and disarm it: {advice.commands(steps)}"
+    for kind in sorted({kind for _, kind in alarms}):
+        if kind == "NOSPACE":
+            cure = f"discard the history, unless you just did, and disarm it:{advice.commands(steps)}"
         else:
             cure = (
-                f"compare the members' data: {advice.commands(comparing)}\n"
-                f"replace any member whose hash differs, and then disarm it: {advice.commands(steps[-1:])}"
+                f"compare the members' data:{advice.commands(comparing)}\n"
+                f"replace any member whose hash differs, and then disarm it:{advice.commands(steps[-1:])}"
             )
-        yield Finding(f"alarm {alarm} on {names.get(member, f'{member:x}')} blocks writes", cure)
+        raisers = sorted(names.get(member, f"{member:x}") for member, alarm in alarms if alarm == kind)
+        yield Finding(f"alarm {kind} on {', '.join(raisers)} blocks writes", cure)
 
 
 def _logs(layout: Layout, members: Sequence[MemberPlace]) -> Iterator[Finding]:
     """Report the last error that each of these members has logged since it last started."""
     for member in members:
-        last = ""
-        for line in lines_of(member.name, tail(layout.log(member), LOG_LINES).lines):
-            if ": started as " in line.text:
-                last = ""
-            elif " error " in line.text.partition(": ")[0]:
-                last = first_sentence(line.text)
-        if last:
-            yield Finding(
-                f"in the log of {member.name}: {last}", f"see: {command_hint(f'logs {member.name}')}"
-            )
+        try:
+            start = int(layout.log_start_file(member).read_bytes())
+        except (OSError, ValueError):  # it has not been started since an upgrade
+            start = 0
+        lines = tail(layout.log(member), LOG_LINES, start).lines
+        if errors := [line for line in lines if " error " in line.partition(": ")[0]]:
+            logs = command_hint(f"logs {member.name}")
+            yield Finding(f"in the log of {member.name}: {first_sentence(errors[-1])}", f"see: {logs}")

@@ -94,7 +94,7 @@ def _step_down_note(layout: Layout, leader: str) -> str:
         f"{condition}. Until then it appends writes that it cannot commit: "
         f"{command_hint(f'put KEY VALUE --endpoints {leader}')}"
     )
-    if not layout.setting("election-timeout"):
+    if "election-timeout" not in layout.settings:
         note += f"\nfor more time, stop the cluster, and then: {command_hint('up --election-timeout 5000')}"
     return note
 

@@ -6,13 +6,14 @@ import shutil
 import sys
 from contextlib import redirect_stdout
 
-from raftkv.cli.cluster.lifecycle import cluster_directory, requested_ports, wants_any_ports
+from raftkv.cli.cluster.lifecycle import requested_ports, wants_any_ports
 from raftkv.cli.cluster.view import ClusterStatus
+from raftkv.cli.connection import cluster_directory
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_json, print_stderr
 from raftkv.cli.progress import StatusLine
 from raftkv.lab.cluster import ClusterRunning, LocalCluster, WrongArguments
-from raftkv.lab.cluster.errors import PortsInUse, command_hint, command_hints
+from raftkv.lab.cluster.errors import PortsInUse, command_hints, listed
 from raftkv.lab.cluster.kube import ApiServer, find_program
 from raftkv.platform import console
 
@@ -22,11 +23,11 @@ def up(arguments: argparse.Namespace) -> int:
     try:
         return _up(arguments)
     except PortsInUse as error:
-        only_members = command_hint("up --ports auto")  # it would start no API server
-        if not str(error).endswith(only_members):
+        if not error.taken:
             raise
-        message = str(error).removesuffix(only_members)
-        raise PortsInUse(f"{message}repeat your command with --ports auto") from None
+        # The usual advice is `up --ports auto`, which would start no API server.
+        advice = "with all members stopped, you can take free ports: repeat your command with --ports auto"
+        raise PortsInUse("\n".join([*error.taken, advice])) from None
 
 
 def _up(arguments: argparse.Namespace) -> int:
@@ -56,7 +57,7 @@ def _up(arguments: argparse.Namespace) -> int:
         cluster = LocalCluster.open(root, print_stderr, StatusLine())
         print_stderr(
             "the members are running without --chaos, so network, clock and disk faults will not work; "
-            f"to enable them: {', then '.join(command_hints('down', 'kube up'))}"
+            f"to enable them:{listed(command_hints('down', 'kube up'))}"
         )
     started = cluster.up_with_api_server(port, arguments.flags)
     status = ClusterStatus(cluster, with_connectivity=False)

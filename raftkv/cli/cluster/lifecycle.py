@@ -8,9 +8,9 @@ import time
 from functools import partial
 from pathlib import Path
 
-from raftkv.cli.cluster.settings import describe_settings, given_settings, warn_of_variables
+from raftkv.cli.cluster.settings import describe_settings, remembered_flags, warn_of_variables
 from raftkv.cli.cluster.view import ClusterStatus, process_json
-from raftkv.cli.connection import credentials, etcdctl_variables, refuse_other_endpoints
+from raftkv.cli.connection import cluster_directory, credentials, etcdctl_variables, refuse_other_endpoints
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import format_duration, print_json, print_stderr, print_table
 from raftkv.cli.progress import StatusLine
@@ -19,7 +19,7 @@ from raftkv.lab.cluster import Layout, LocalCluster, advice, default_root
 from raftkv.lab.cluster.clients import Clients
 from raftkv.lab.cluster.creation import are_free
 from raftkv.lab.cluster.errors import NoCluster, command_hint
-from raftkv.lab.cluster.layout import DEFAULT_PORTS, parse_ports
+from raftkv.lab.cluster.layout import DEFAULT_PORTS, nearest_root, parse_ports
 from raftkv.platform import console
 
 WATCH_SECONDS = 1.0
@@ -34,11 +34,6 @@ def run(name: str, arguments: argparse.Namespace) -> int:
         return _up(cluster_directory(arguments), arguments)
     actions = {"down": _down, "ps": _ps, "status": _status, "clean": _clean}
     return actions[name](open_cluster(arguments), arguments)
-
-
-def cluster_directory(arguments: argparse.Namespace) -> Path:
-    """Return the cluster directory: ``--data``, or the default."""
-    return Path(arguments.data) if arguments.data else default_root(os.environ, Path.cwd())
 
 
 def requested_ports(arguments: argparse.Namespace) -> tuple[int, ...]:
@@ -107,6 +102,9 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
         raise ConfigError(
             "--core-on selects the members that run a custom core, so it needs --core FILE:CLASS"
         )
+    if not arguments.data and (nearest := nearest_root(os.environ, Path.cwd())) != root:
+        other = command_hint(console.join(["up", "--data", str(nearest)]))
+        print_stderr(f"making a new cluster here; to start that of a parent directory instead: {other}")
     cluster = LocalCluster.open_or_create(
         root,
         arguments.size,
@@ -119,7 +117,7 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
         temporary=arguments.tmp,
         tls=arguments.tls,
         any_ports=wants_any_ports(arguments),
-        settings=given_settings(arguments),
+        settings=remembered_flags(arguments),
         backup=None if arguments.restore is None else Path(arguments.restore),
     )
     started = cluster.up(keep_majority=True)
@@ -164,7 +162,7 @@ def _examples(cluster: LocalCluster) -> list[str]:
     if not console.IS_POSIX:
         requests = ("put foo bar", "get foo", "watch foo --rev 1 --limit 1")
         hints = [command_hint(f"{words} --endpoints {url}{trust}") for words in requests]
-        return [*hints, advice.commands_for(cluster.layout, [["log"]])]
+        return [*hints, command_hint("log")]
     put, get = '{"key":"Zm9v","value":"YmFy"}', '{"key":"Zm9v"}'
     watch = '{"create_request":{"key":"Zm9v","start_revision":1}}'
     return [
@@ -197,6 +195,11 @@ def _core(text: str) -> str:
 
 
 def _down(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
+    is_in_parent = not arguments.data and cluster_directory(arguments) != default_root(os.environ, Path.cwd())
+    if cluster.layout.temporary and is_in_parent:
+        raise ConfigError(
+            f"this would delete a parent directory's temporary cluster; to do that: {command_hint('down')}"
+        )
     stopped, root = cluster.down(), cluster.layout.root
     done = f"stopped {', '.join(stopped)}" if stopped else "no member was running"
     removed = bool(cluster.layout.temporary)

@@ -116,6 +116,6 @@ def _kept_log(layout: Layout, first_index: int, snapshot_index: int) -> str:
         f"it keeps entries {first_index} to {snapshot_index} too, so a follower that lacks only those "
         f"needs no snapshot"
     )
-    count = layout.setting("snapshot-count")
+    count = layout.settings.get("snapshot-count")
     option = f"a --snapshot-count below {count}" if count else command_hint("up --snapshot-count 10")
     return f"{text}\nto keep fewer, stop the cluster, and start it with {option}"

@@ -12,6 +12,7 @@ from raftkv.cli.args import (
     PASSWORD,
     USER,
     LazyHandler,
+    Parser,
     local_member,
     nested,
     parent,
@@ -27,6 +28,8 @@ _PORTS_HELP = (
     "also moves a stopped cluster whose ports are taken "
     "(default: $RAFTKV_PORTS, else 2379,2380,22379,22380,32379,32380)"
 )
+_SERVE_PREFIX = "serve --"
+"""Prefix of the attributes that hold the flags of ``serve``, before each flag's name."""
 _NEGATIVE_OFFSET = re.compile(r"-\.?\d")
 
 _lifecycle = partial(LazyHandler, "cluster.lifecycle.run")
@@ -47,6 +50,7 @@ def add_subcommands(subparsers: Any) -> None:
     demo.add_argument("--wait", action="store_true", help="wait for Enter before each step")
     text = "delete the data of the stopped local cluster"
     clean = subcommand(subparsers, "clean", text, _lifecycle("clean"), *_CLUSTER)
+    clean.set_defaults(creates_or_deletes=True)
     clean.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     _add_process_faults(subparsers)
     _add_network_faults(subparsers)
@@ -57,7 +61,9 @@ def add_subcommands(subparsers: Any) -> None:
 
 def _add_up(subparsers: Any) -> None:
     text = "start the local cluster, creating it if necessary, and wait until it is healthy"
-    add = subcommand(subparsers, "up", text, _lifecycle("up"), *_CLUSTER).add_argument
+    up = subcommand(subparsers, "up", text, _lifecycle("up"), *_CLUSTER, add_hidden=_add_other_serve_flags)
+    up.set_defaults(creates_or_deletes=True)
+    add = up.add_argument
     text = "number of members of a new cluster (default: 3)"
     add("-n", "--nodes", dest="size", type=int, metavar="N", help=text)
     add("--ports", metavar="C1,P1,...", help=_PORTS_HELP)
@@ -66,24 +72,65 @@ def _add_up(subparsers: Any) -> None:
     text = "enable the members' fault-injection API, which accepts only local requests with a token"
     add("--chaos", action=argparse.BooleanOptionalAction, help=text)
     add("--restore", metavar="FILE", help="create the cluster from this backup of raftkv or etcd")
-    text = "take a snapshot and shorten the log about every N entries; '' returns to the default, 100000"
-    add("--snapshot-count", metavar="N", help=text)
-    text = "500 to 5000 ms; a long one leaves time to write to a cut-off leader; '' returns to 1000"
-    add("--election-timeout", metavar="MS", help=text)
     add("--core", metavar="FILE:CLASS", help="run this consensus core; '' switches back to the built-in one")
     text = "run --core only on these members, and the built-in core on the others (default: all)"
     add("--core-on", metavar="NAME,...", help=text)
-    text = "further host names under which a proxy may serve the live page; '' removes them"
-    add("--host-whitelist", metavar="HOST,...", help=text)
-    text = "further origins whose pages may call the members, such as https://hub.example; '' removes them"
-    add("--cors", metavar="ORIGIN,...", help=text)
+    text = "Any flag of serve applies to all members, and is remembered; '' resets it. For example:"
+    group = up.add_argument_group("flags of serve", text)
+    for name, metavar, text in (
+        ("quota-backend-bytes", "N", "storage quota in bytes (default: 2 GiB)"),
+        ("auto-compaction-retention", "DURATION", "history to retain, such as 30m (default: all)"),
+        (
+            "snapshot-count",
+            "N",
+            "take a snapshot and shorten the log about every N entries (default: 100000)",
+        ),
+        ("election-timeout", "MS", "up to 5000 ms; a long one leaves time to write to a cut-off leader"),
+        ("host-whitelist", "HOST,...", "further host names under which a proxy may serve the live page"),
+        (
+            "cors",
+            "ORIGIN,...",
+            "further origins whose pages may call the members, such as https://hub.example",
+        ),
+    ):
+        _add_serve_flag(group, name, metavar=metavar, help=text)
+
+
+def _add_serve_flag(parser: Any, *names: str, **options: Any) -> None:
+    flags = (f"--{name}" for name in names)
+    parser.add_argument(*flags, dest=_SERVE_PREFIX + names[0], default=argparse.SUPPRESS, **options)
+
+
+def _add_other_serve_flags(parser: Parser) -> None:
+    """Add the flags of ``serve`` that the parser lacks, and keep them out of its help."""
+    from raftkv.cli.admin.etcd_flags import ALL_FLAGS
+
+    own = {option for argument in parser.arguments() for option in argument.option_strings}
+    # After a switch of ``restart``, the next word is a member's name.
+    has_positionals = any(not argument.option_strings for argument in parser.arguments())
+    switch = {"action": "store_const"} if has_positionals else {"nargs": "?"}
+    for name, flag in ALL_FLAGS.items():
+        if name == flag.name and f"--{name}" not in own:
+            options = {**switch, "const": "true"} if flag.is_switch else {}
+            _add_serve_flag(parser, *flag.names, metavar="VALUE", help=argparse.SUPPRESS, **options)
+
+
+def serve_flags(arguments: argparse.Namespace) -> dict[str, str]:
+    """Return the flags of ``serve`` that ``up`` or ``restart`` was given, by their main names."""
+    return {
+        name.removeprefix(_SERVE_PREFIX): "false" if value is False else value
+        for name, value in vars(arguments).items()
+        if name.startswith(_SERVE_PREFIX)
+    }
 
 
 def _add_kube(subparsers: Any) -> None:
     details = "It needs the program kube-apiserver, in $KUBEBUILDER_ASSETS or on PATH."
     kube = nested(subparsers, "kube", "run a real Kubernetes API server on the local cluster", details)
     text = "start the local cluster with --chaos and a kube-apiserver on it, and print the kubeconfig's path"
-    add = subcommand(kube, "up", text, LazyHandler("cluster.kube.up"), *_CLUSTER).add_argument
+    up = subcommand(kube, "up", text, LazyHandler("cluster.kube.up"), *_CLUSTER)
+    up.set_defaults(creates_or_deletes=True)
+    add = up.add_argument
     add("--ports", metavar="C1,P1,...", help=_PORTS_HELP)
     text = "the API server's port on 127.0.0.1 (default: the one it last had, else 6443)"
     add("--secure-port", type=int, metavar="PORT", help=text)
@@ -137,17 +184,19 @@ def _add_process_faults(subparsers: Any) -> None:
         ("pause", "pause members with SIGSTOP", f"{names}, or leader"),
         ("resume", "resume paused members", names),
     ):
-        parser = subcommand(subparsers, name, text, LazyHandler("cluster.processes.run", name), *_CLUSTER)
+        run = LazyHandler("cluster.processes.run", name)
+        hidden = _add_other_serve_flags if name == "restart" else None
+        parser = subcommand(subparsers, name, text, run, *_CLUSTER, add_hidden=hidden)
         parser.add_argument("names", nargs="+", type=local_member, metavar="NAME", help=names_help)
-    restart = subparsers.choices["restart"]
-    add = restart.add_argument_group("flags of serve", "These apply to this start only.").add_argument
-    text = "after a loss of quorum, turn this member's data into a new one-member cluster"
-    add("--force-new-cluster", action="store_const", const="true", help=text)
+    text = "Any flag of serve applies to this start only. For example:"
+    add = partial(_add_serve_flag, subparsers.choices["restart"].add_argument_group("flags of serve", text))
+    text = "after a loss of quorum, stop the others, and turn this member's data into a new cluster"
+    add("force-new-cluster", action="store_const", const="true", help=text)
     text = "existing to join with an empty data directory, after `member add`"
-    add("--initial-cluster-state", choices=("new", "existing"), help=text)
+    add("initial-cluster-state", choices=("new", "existing"), help=text)
     text = "the members to join, as `member add` prints them (default: all of the local cluster)"
-    add("--initial-cluster", metavar="NAME=URL,...", help=text)
-    add("--quota-backend-bytes", type=positive, metavar="N", help="storage quota in bytes (default: 2 GiB)")
+    add("initial-cluster", metavar="NAME=URL,...", help=text)
+    add("quota-backend-bytes", metavar="N", help="storage quota in bytes (default: 2 GiB)")
 
 
 def _add_network_faults(subparsers: Any) -> None:

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from raftkv.cli.args import LEADER
 from raftkv.cli.cluster.lifecycle import open_cluster
-from raftkv.cli.cluster.settings import RESTART_FLAGS, warn_of_variables
+from raftkv.cli.cluster.settings import flags_for_one_start, warn_of_variables
 from raftkv.cli.exits import Exit
 from raftkv.cli.names import named_members, split_names
 from raftkv.cli.output import print_json
@@ -65,9 +65,8 @@ def _signal(cluster: LocalCluster, action: str, name: str) -> Outcome:
 
 def _restart(cluster: LocalCluster, names: Sequence[str], arguments: argparse.Namespace) -> Iterator[Outcome]:
     """Restart the members in turn. One that finds no majority is judged after the last has started."""
-    values = {flag: getattr(arguments, flag.replace("-", "_")) for flag in RESTART_FLAGS}
-    flags = {flag: str(value) for flag, value in values.items() if value}
-    if "force-new-cluster" in flags and len(names) > 1:
+    flags = flags_for_one_start(arguments, cluster.layout)
+    if flags.get("force-new-cluster") == "true" and len(names) > 1:
         raise ConfigError("--force-new-cluster would make each member a cluster of its own; name only one")
     without_leader = []
     for name in names:

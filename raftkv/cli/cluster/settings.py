@@ -2,27 +2,43 @@
 
 import argparse
 import os
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from raftkv.cli.admin.flags import FLAGS
+from raftkv.cli.cluster.parser import serve_flags
+from raftkv.cli.connection import cluster_directory
 from raftkv.cli.output import print_stderr
 from raftkv.errors import ConfigError
-from raftkv.lab.cluster import Layout
+from raftkv.lab.cluster import Layout, NoCluster
 from raftkv.lab.cluster.errors import command_hint
-from raftkv.text.durations import parse_duration
+from raftkv.lab.cluster.layout import load
+from raftkv.platform import console
 
 if TYPE_CHECKING:
     from raftkv.server.config import Config
 
-RESTART_FLAGS = ("force-new-cluster", "initial-cluster-state", "initial-cluster", "quota-backend-bytes")
-"""The flags that ``restart`` passes on, for one start."""
+ONE_START_FLAGS = ("force-new-cluster", "initial-cluster-state", "initial-cluster")
+"""The flags that only ``restart`` takes."""
 
-UP_FLAGS = ("host-whitelist", "cors", "snapshot-count", "election-timeout")
-"""The flags that ``up`` passes on, and that the cluster remembers."""
-
-MIN_ELECTION_MS = 500
-"""Five heartbeats, which is the least that a member accepts."""
+_REFUSED = {
+    "name initial-cluster-token log-outputs": "the local cluster sets it itself",
+    "data-dir wal-dir": "the local cluster places the members' files itself, in the directory of --data",
+    "listen-client-urls advertise-client-urls listen-peer-urls initial-advertise-peer-urls": (
+        "the local cluster sets the members' URLs itself; choose their ports with `up --ports`"
+    ),
+    "cert-file key-file trusted-ca-file client-cert-auth auto-tls "
+    "peer-cert-file peer-key-file peer-trusted-ca-file peer-auto-tls": (
+        "the local cluster sets up certificates itself, with `up --tls`"
+    ),
+    "chaos chaos-token-file core": "the local cluster sets it itself, with `up --chaos` or `up --core`",
+    "listen-client-http-urls listen-metrics-urls record-core": "each member would need a value of its own",
+    "config-file version": "no member would run with the flags that the local cluster gives it",
+}
+REFUSED_FLAGS = {name: reason for names, reason in _REFUSED.items() for name in names.split()}
+"""The flags that neither ``up`` nor ``restart`` passes on, each with the reason."""
 
 MAX_ELECTION_MS = 5000
 """With a longer election timeout, ``up`` and ``restart`` could give up before there is a leader."""
@@ -30,66 +46,88 @@ MAX_ELECTION_MS = 5000
 
 def warn_of_variables() -> None:
     """Name the variables of ``serve`` that are set. They would give every member the same value."""
-    takers = dict.fromkeys(RESTART_FLAGS, "restart NAME") | dict.fromkeys(UP_FLAGS, "up")
     for flag in FLAGS:
         if os.environ.get(flag.variable):
-            hint = f"; give its flag to: {command_hint(takers[flag.name])}" if flag.name in takers else ""
+            taker = command_hint("restart NAME" if flag.name in ONE_START_FLAGS else "up")
+            hint = "" if flag.name in REFUSED_FLAGS else f"; give its flag to: {taker}"
             print_stderr(f"raftkv: warning: the local cluster ignores {flag.variable}{hint}")
 
 
-def given_settings(arguments: argparse.Namespace) -> dict[str, str]:
-    """Return the given ``UP_FLAGS`` by name, with "" for one that is to be forgotten. Raises ConfigError."""
-    texts = {flag: getattr(arguments, flag.replace("-", "_")) for flag in UP_FLAGS}
-    return {flag: _checked(flag, text) if text else "" for flag, text in texts.items() if text is not None}
-
-
-def _checked(flag: str, text: str) -> str:
-    from raftkv.server.config import OWN  # slow to import, and rarely needed here
-
-    if flag == "election-timeout":
-        return str(_election_milliseconds(text))
-    value = getattr(_config(flag, text), flag.replace("-", "_"))
-    if flag == "snapshot-count":
-        return str(value)
-    # Each list keeps ``own``, without which the members would refuse these commands and each other's pages.
-    added = [item for item in value if item != OWN]
-    return ",".join([OWN, *added]) if added else ""
-
-
-def _election_milliseconds(text: str) -> int:
-    seconds = parse_duration(f"{text}ms" if text[-1].isdigit() else text) or 0
-    if not MIN_ELECTION_MS <= seconds * 1000 <= MAX_ELECTION_MS:
+def remembered_flags(arguments: argparse.Namespace) -> dict[str, str]:
+    """Return the flags of ``up`` by name, with "" for one that is to be forgotten. Raises ConfigError."""
+    given = serve_flags(arguments)
+    for name in given.keys() & ONE_START_FLAGS:
         raise ConfigError(
-            f"--election-timeout {text}: use {MIN_ELECTION_MS} to {MAX_ELECTION_MS} milliseconds, such as "
-            f"3000 or 3s"
+            f"--{name} is for one start of one member; give it to: {command_hint('restart NAME')}"
         )
-    return round(seconds * 1000)
+    try:
+        return _checked(given, load(cluster_directory(arguments)).settings)
+    except NoCluster:
+        return _checked(given, {})
 
 
-def _config(flag: str, text: str) -> "Config":
-    from raftkv.server.config import Config
+def flags_for_one_start(arguments: argparse.Namespace, layout: Layout) -> dict[str, str]:
+    """Return the flags of ``restart`` by name. Raises ConfigError."""
+    given = {name: text for name, text in serve_flags(arguments).items() if text}
+    own = {name: given.pop(name) for name in ONE_START_FLAGS if name in given}
+    return own | _checked(given, layout.settings)
 
-    return Config.from_flags({flag.replace("-", "_"): text})
+
+def _checked(given: Mapping[str, str], remembered: Mapping[str, str]) -> dict[str, str]:
+    """Return the given flags as the members get them. They must fit together with the remembered ones."""
+    if not given:
+        return {}
+    for name in filter(REFUSED_FLAGS.__contains__, given):
+        raise ConfigError(f"--{name}: {REFUSED_FLAGS[name]}")
+    config = _config({**remembered, **given})
+    if config.election_timeout > MAX_ELECTION_MS:
+        raise ConfigError(f"--election-timeout {config.election_timeout}: use at most {MAX_ELECTION_MS} ms")
+    return {name: _for_members(name, text, config) if text else "" for name, text in given.items()}
+
+
+def _for_members(name: str, text: str, config: "Config") -> str:
+    from raftkv.server.config import OWN
+
+    if name == "election-timeout":
+        return str(config.election_timeout)  # ``Layout.election_seconds`` reads milliseconds
+    if name in ("cors", "host-whitelist"):
+        # Without ``own``, the members would refuse these commands and each other's pages.
+        added = [item for item in text.split(",") if item not in ("", OWN)]
+        return ",".join([OWN, *added]) if added else ""
+    # A later start may happen in another directory.
+    if name == "auth-token":
+        return re.sub("(?<=-key=)[^,]+", lambda path: str(Path(path[0]).absolute()), text)
+    return str(Path(text).absolute()) if name.endswith("-file") else text
+
+
+def _config(flags: Mapping[str, str]) -> "Config":
+    from raftkv.cli.admin.etcd_flags import config_fields
+    from raftkv.server.config import Config  # slow to import, and rarely needed here
+
+    given = {name: text for name, text in flags.items() if text}
+    return Config.from_flags(config_fields(given, lambda text: print_stderr(f"raftkv: warning: {text}")))
 
 
 def describe_settings(layout: Layout) -> Iterator[str]:
-    """Yield a line for each remembered flag that changes how Raft behaves, and one on how to forget them."""
-    remembered = []
-    if count := layout.setting("snapshot-count"):
-        remembered.append("--snapshot-count ''")
-        yield f"--snapshot-count {count}: a member takes a snapshot after about {count} entries"
-    if timeout := layout.setting("election-timeout"):
-        remembered.append("--election-timeout ''")
-        seconds, lease = layout.election_seconds, _config("election-timeout", timeout).min_lease_ttl
-        yield (
-            f"--election-timeout {timeout}: an election begins after {seconds:g} to {2 * seconds:g} s "
-            f"without a leader, and the shortest lease is {lease} s"
-        )
-        condition = ", if their core acts on that" if layout.core else ""
-        yield (
-            f"after `kill leader` the followers see its connections close, and begin an election "
-            f"at once{condition}; to see the timeout: {command_hint('pause leader')}"
-        )
-    if remembered:
-        reset = command_hint(" ".join(["up", *remembered]))
+    """Yield a line for each remembered flag, with any effect on Raft, and one on how to forget them."""
+    settings = layout.settings
+    for name, value in settings.items():
+        if name == "snapshot-count":
+            yield f"--snapshot-count {value}: a member takes a snapshot after about {value} entries"
+        elif name == "election-timeout":
+            timing = {one: settings.get(one, "") for one in (name, "heartbeat-interval")}
+            seconds, lease = layout.election_seconds, _config(timing).min_lease_ttl
+            yield (
+                f"--election-timeout {value}: an election begins after {seconds:g} to {2 * seconds:g} s "
+                f"without a leader, and the shortest lease is {lease} s"
+            )
+            condition = ", if their core acts on that" if layout.core else ""
+            yield (
+                f"after `kill leader` the followers see its connections close, and begin an election "
+                f"at once{condition}; to see the timeout: {command_hint('pause leader')}"
+            )
+        else:
+            yield f"--{name} {console.quote(value)}"
+    if settings:
+        reset = command_hint(" ".join(["up", *(f"--{name} ''" for name in settings)]))
         yield f"the cluster remembers its flags, until a start with: {reset}"

@@ -10,10 +10,10 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from raftkv.cli.cluster.lifecycle import clients_of, cluster_directory
+from raftkv.cli.cluster.lifecycle import clients_of
 from raftkv.cli.cluster.logs import Line, by_time, lines_of
 from raftkv.cli.cluster.view import ClusterStatus, role_text
-from raftkv.cli.connection import refuse_other_endpoints
+from raftkv.cli.connection import cluster_directory, refuse_other_endpoints
 from raftkv.cli.encoding import escape_controls
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import format_duration, format_size

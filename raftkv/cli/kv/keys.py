@@ -3,19 +3,18 @@
 import argparse
 import os
 import sys
+from contextlib import suppress
 from typing import Any
 
 from raftkv.cli.connection import connect
-from raftkv.cli.encoding import revision_of, to_base64
+from raftkv.cli.encoding import to_base64
 from raftkv.cli.exits import Exit
 from raftkv.cli.kv.printers import DeletePrinter, PutPrinter, RangePrinter
 from raftkv.cli.kv.ranges import responses
 from raftkv.cli.output import print_result, print_stderr
 from raftkv.client import SyncClient
 from raftkv.client.keys import prefix_of, range_of
-from raftkv.errors import ConfigError, RaftKvError
-from raftkv.lab.cluster.errors import command_hint
-from raftkv.platform import console
+from raftkv.errors import ConfigError
 
 IS_SERIALIZABLE = {"l": False, "linearizable": False, "s": True, "serializable": True, "stale": True}
 """Maps each --consistency value to whether the read is serializable (local, possibly stale)."""
@@ -62,33 +61,8 @@ def _read_in_pages(client: SyncClient, body: dict[str, Any]) -> dict[str, Any]:
 def put(arguments: argparse.Namespace) -> int:
     """Write one key."""
     body = put_body(arguments)
-    client = connect(arguments)
-    response = client.write("/v3/kv/put", body)
-    print_result(PutPrinter(response, arguments), arguments)
-    if arguments.value is None and not arguments.ignore_value and not body["value"]:
-        old = _old_value_hint(client, arguments.key, revision_of(response) - 1)
-        print_stderr(
-            f"raftkv: warning: no VALUE given and stdin is empty, so {arguments.key!r} is now empty{old}"
-        )
+    print_result(PutPrinter(connect(arguments).write("/v3/kv/put", body), arguments), arguments)
     return Exit.OK
-
-
-def _old_value_hint(client: SyncClient, key: str, revision: int) -> str:
-    """Return the clause that names the revision with a key's old value, or "" if no value was lost.
-
-    This is a separate read because ``prev_kv`` would make the put fail for a user who may only write.
-    """
-    words = ["get", "--rev", str(revision)]
-    if key.startswith("-"):
-        words.append("--")
-    command = command_hint(console.join([*words, key]))
-    try:
-        found = client.read("/v3/kv/range", {"key": to_base64(os.fsencode(key)), "revision": revision})
-    except RaftKvError:
-        return f"; if it had a value, that is at revision {revision}: {command}"
-    if not any(pair.get("value") for pair in found.get("kvs", [])):
-        return ""
-    return f"; revision {revision} still has the old value: {command}"
 
 
 def delete(arguments: argparse.Namespace) -> int:
@@ -142,14 +116,15 @@ def delete_body(arguments: argparse.Namespace) -> dict[str, Any]:
 
 
 def parse_lease_id(text: str) -> int:
-    """Parse a hexadecimal lease ID. Raises ConfigError."""
-    try:
+    """Parse a hexadecimal lease ID. A negative one has a sign, or is its two's complement.
+
+    Raises ConfigError.
+    """
+    with suppress(ValueError):
         number = int(text, 16)
-    except ValueError:
-        number = -1
-    if not 0 <= number < 1 << 63:
-        raise ConfigError(f"{text} is not a lease ID; give it in hexadecimal, as `lease grant` prints it")
-    return number
+        if -(1 << 63) <= number < 1 << 64:
+            return number if number < 1 << 63 else number - (1 << 64)
+    raise ConfigError(f"{text} is not a lease ID; give it in hexadecimal, as `lease grant` prints it")
 
 
 def is_one_key(arguments: argparse.Namespace) -> bool:
@@ -178,8 +153,14 @@ def range_fields(arguments: argparse.Namespace) -> dict[str, str]:
 def _value(text: str | None) -> bytes:
     if text is not None:
         return os.fsencode(text)
+    from raftkv.cli.stdin import CommandInput  # most puts have a VALUE
+
     if sys.stdin is None:  # stdin was closed at start-up
         raise ConfigError("a put needs a value: stdin is closed")
     if sys.stdin.isatty():
         print_stderr("reading the value from stdin; finish with Ctrl-D")
-    return sys.stdin.buffer.read()
+    # In a script of `shell`, the rest of stdin is more commands.
+    value = b"" if isinstance(sys.stdin, CommandInput) else sys.stdin.buffer.read()
+    if not value:
+        raise ConfigError('a put needs a value, as an argument or on stdin; write "" for an empty one')
+    return value

@@ -17,6 +17,7 @@ from raftkv.client.keys import prefix_of
 from raftkv.client.retry import backoff
 from raftkv.client.sync_streams import watch
 from raftkv.errors import ConfigError, RaftKvError
+from raftkv.lab.cluster.status import NO_USER
 
 REPORT_SECONDS = 30.0
 """Interval at which the number of mirrored keys is printed, as in etcdctl."""
@@ -98,7 +99,9 @@ def run(arguments: argparse.Namespace) -> int:
                 mirror.apply([mirror.put(to_base64(pair.key), to_base64(pair.value)) for pair in page.pairs])
                 revision = page.revision + 1
         _follow(source, mirror, prefix, revision)
-    except RaftKvError:
+    except RaftKvError as error:
+        if mirror.is_writing and str(error) == NO_USER:
+            raise RaftKvError("the destination needs a login: give --dest-user, or --dest-cert") from error
         if mirror.is_writing:
             select_destination(arguments)
         raise

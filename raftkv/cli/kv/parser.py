@@ -161,7 +161,7 @@ def _add_mirror(subparsers: Any) -> None:
     add("--dest-prefix", default="", metavar="PREFIX", help="replace --prefix with this at the destination")
     add("--no-dest-prefix", action="store_true", help="strip --prefix from the keys at the destination")
     add("--rev", type=int, default=0, metavar="N", help="skip the copy, and mirror changes from revision N")
-    text = "if any is given, they replace all TLS options, or all user options, for the destination"
+    text = "the destination gets none of the source's credentials; by default it is verified as the source is"
     add = parser.add_argument_group("destination options", text).add_argument
     add("--dest-cacert", metavar="FILE", help="CA certificates used to verify the destination")
     add("--dest-cert", metavar="FILE", help="client certificate to present to the destination")
@@ -169,7 +169,7 @@ def _add_mirror(subparsers: Any) -> None:
     text = "use TLS for destination URLs without a scheme"
     add("--dest-insecure-transport=false", dest="dest_tls", action="store_const", const=True, help=text)
     names = ("--dest-insecure-transport", "--dest-insecure-transport=true")
-    text = "do not use the source's TLS options for the destination"
+    text = "do not use TLS for the destination just because the source has it"
     add(*names, dest="dest_tls", action="store_const", const=False, help=text)
     add("--dest-user", metavar="NAME[:PASSWORD]", help="user at the destination")
     add("--dest-password", metavar="PASSWORD", help="password for --dest-user (default: a prompt)")

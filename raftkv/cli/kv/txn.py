@@ -14,7 +14,7 @@ from raftkv.cli.exits import Exit
 from raftkv.cli.kv.keys import delete_body, parse_lease_id, put_body, range_body
 from raftkv.cli.kv.parser import add_delete_arguments, add_get_arguments, add_put_arguments
 from raftkv.cli.kv.printers import TxnPrinter
-from raftkv.cli.output import print_result, print_stderr
+from raftkv.cli.output import print_result
 from raftkv.cli.stdin import CommandInput, command_input
 from raftkv.errors import ConfigError
 
@@ -42,9 +42,9 @@ def run(arguments: argparse.Namespace) -> int:
     with command_input() as own_input:
         body = _read_body(interactive=arguments.interactive)
         if own_input is not None and any(map(_is_content, own_input.lines.arrived())):
-            print_stderr(
-                f"raftkv: stdin, line {own_input.lines.number}: ignored with all that follows; a txn has "
-                f"three parts, and every empty line ends one"
+            raise ConfigError(
+                f"stdin, line {own_input.lines.number}: a txn has three parts, and every empty line ends "
+                f"one, so this would be a fourth; remove the extra empty lines"
             )
     operations = [*body["success"], *body["failure"]]
     only_reads = all("request_range" in operation for operation in operations)

@@ -6,11 +6,22 @@ members that cannot start is in ``recovery.py``.
 
 import os
 from collections.abc import Iterable, Sequence
+from itertools import count
 from pathlib import Path
 
-from raftkv.lab.cluster.errors import command_hint, command_hints
-from raftkv.lab.cluster.layout import DEFAULT_PORTS, Layout, MemberPlace, default_root, names_of
-from raftkv.lab.cluster.ports import is_free, owner
+from raftkv.lab.cluster.errors import command_hint, command_hints, listed
+from raftkv.lab.cluster.layout import (
+    DEFAULT_PORTS,
+    MARKER,
+    Layout,
+    MemberPlace,
+    default_root,
+    members_with_data,
+    names_of,
+    nearest_root,
+    root_above,
+)
+from raftkv.lab.cluster.ports import is_free, is_listening, owner
 from raftkv.lab.cluster.processes import running_clusters
 from raftkv.lab.cluster.serving import is_data_in_use, serving_pid
 from raftkv.platform import console
@@ -18,6 +29,13 @@ from raftkv.platform.processes import port_holder
 
 MAX_OTHER_CLUSTERS = 3
 """How many of a user's other clusters a message names."""
+
+_PROMPT = f'{console.PYTHON} -c "import getpass; print(getpass.getpass())"'  # `read -s` is not in every shell
+_ASK_FOR_PASSWORD, _FORGET_PASSWORD = (
+    (f'export RAFTKV_PASSWORD="$({_PROMPT})"', "unset RAFTKV_PASSWORD")
+    if console.IS_POSIX
+    else (f"$env:RAFTKV_PASSWORD = {_PROMPT}", "$env:RAFTKV_PASSWORD = $null")
+)
 
 # ---------------------------------------------------------------- ports and other clusters
 
@@ -35,9 +53,9 @@ def taken_ports(members: Sequence[MemberPlace]) -> list[str]:
 def for_ports_of_new_cluster(layout: Layout, backup: Path | None = None) -> str:
     """Return the advice for a cluster that cannot be created, because some of its ports are taken."""
     lines = []
-    if not is_free(DEFAULT_PORTS[0]):
+    if not is_free(DEFAULT_PORTS[0]) and not nearest_root(os.environ, Path.cwd()).exists():
         lines.append(
-            f"there is no cluster here, so commands without --endpoints, such as put, would reach the "
+            f"there is no cluster here, so commands without --endpoints, such as get, would reach the "
             f"program on port {DEFAULT_PORTS[0]}"
         )
     if other := running_clusters().get(port_holder(layout.members[0].client_port) or 0):
@@ -54,7 +72,7 @@ def for_ports_of_existing_cluster(layout: Layout) -> str:
         steps = [f"stop {member.name}" for member in layout.members if serving_pid(layout, member)]
     return (
         "etcdctl and other clients of these ports would reach that program. Stop it if it is yours, or move "
-        f"this cluster and its data to free ports: {commands([*steps, 'up --ports auto'])}"
+        f"this cluster and its data to free ports:{commands([*steps, 'up --ports auto'])}"
     )
 
 
@@ -80,6 +98,26 @@ def for_stopped_cluster(layout: Layout) -> str:
     return f"{stopped}; start it with: {command_hint('up')}"
 
 
+def doubt_about_usual_port(root: Path) -> str:
+    """Return why a user who has no cluster in ``root`` may not mean the server on the usual port, or ""."""
+    usual, ports = DEFAULT_PORTS[0], os.environ.get("RAFTKV_PORTS", "")
+    if ports and str(usual) not in (port.strip() for port in ports.split(",")):
+        return f"there is no local cluster here, and you have set RAFTKV_PORTS={ports}"
+    if members_with_data(root):
+        return f"the cluster in {root} has lost its {MARKER}"
+    if os.environ.get("RAFTKV_DATA"):
+        if not os.environ.get("RAFTKV_PROGRAM"):  # cluster.sh sets both, whether or not it has a cluster
+            return f"RAFTKV_DATA names {root}, which has no cluster"
+    elif not root.exists() and (above := root_above(Path.cwd())):
+        return f"the cluster in {above} belongs to another user"
+    if is_listening(usual) and (own := running_clusters()):
+        holder = port_holder(usual)  # None for another user's process
+        is_started_by_hand = holder is not None and holder not in own
+        if not is_started_by_hand and {*own.values()} != {own.get(holder or 0)}:
+            return "there is no local cluster here, and you run one on other ports"
+    return ""
+
+
 def for_missing_cluster() -> str:
     """Return a line for each cluster that this user runs in another directory."""
     roots = list(dict.fromkeys(running_clusters().values()))[:MAX_OTHER_CLUSTERS]
@@ -101,7 +139,7 @@ def for_core_without_snapshots(layout: Layout) -> str:
     steps = commands_for(layout, [["up", "--core", ""]])
     return (
         f"the core on {', '.join(layout.core_on)} has no snapshots, so it cannot catch up once the leader "
-        f"has discarded the entries that it lacks. Then stop the members, and use raftkv's core: {steps}"
+        f"has discarded the entries that it lacks. Then stop the members, and use raftkv's core:{steps}"
     )
 
 
@@ -109,18 +147,16 @@ def for_restore(existing: Layout | None, backup: Path) -> str:
     """Return the commands that make a local cluster from a backup, in the place of an ``existing`` one."""
     words = ["up", "--restore", str(backup)]
     if existing is None:
-        return command_hint(console.join(words))
+        return commands([console.join(words)])
     if is_inside(backup, existing):
-        return f"first move the backup out of {existing.root}, where `clean` could delete it, and try again"
+        return f" first move the backup out of {existing.root}, where `clean` could delete it, and try again"
     if existing.ports != DEFAULT_PORTS[: len(existing.ports)]:
         words += ["--ports", ",".join(map(str, existing.ports))]
     elif len(existing.members) != 3:
         words += ["-n", str(len(existing.members))]
     options = (("--chaos", existing.chaos), ("--tls", existing.tls), ("--tmp", existing.temporary))
     words += [flag for flag, is_on in options if is_on]
-    for flag in ("snapshot-count", "election-timeout"):
-        if value := existing.setting(flag):
-            words += [f"--{flag}", value]
+    words += [f"--{flag}={value}" for flag, value in existing.settings.items()]
     return commands_for(existing, [*deleting(existing), words])
 
 
@@ -135,13 +171,14 @@ def deleting(layout: Layout) -> list[list[str]]:
 
 
 def commands_for(layout: Layout, subcommands: Iterable[Sequence[str]], *, to_delete: bool = False) -> str:
-    """Return subcommands as one line to paste, with ``--data`` if they would otherwise miss this cluster.
+    """Return ``commands``, with ``--data`` if they would otherwise miss this cluster.
 
     ``to_delete`` marks subcommands that delete nothing themselves, but are part of advice to delete. They
-    always get ``--data``.
+    do not rely on ``RAFTKV_DATA``, which may have been set for one command only.
     """
-    is_default = default_root(os.environ, Path.cwd()).resolve() == layout.root.resolve()
-    directory = [] if is_default and not to_delete else ["--data", layout.temporary or str(layout.root)]
+    defaults = [default_root(os.environ, Path.cwd()), *([default_root({}, Path.cwd())] if to_delete else [])]
+    is_default = all(default.resolve() == layout.root.resolve() for default in defaults)
+    directory = [] if is_default else ["--data", layout.temporary or str(layout.root)]
     return commands(console.join([*words, *directory]) for words in subcommands)
 
 
@@ -153,6 +190,32 @@ def with_login(subcommands: Sequence[str]) -> list[str]:
     ]
 
 
-def commands(subcommands: Iterable[str]) -> str:
-    """Return subcommands as one line to paste. Each runs even if the one before it has no leader yet."""
-    return "; ".join(command_hints(*subcommands))
+class ShellLine(str):
+    """A step of advice that is not a subcommand of raftkv."""
+
+    __slots__ = ()
+
+
+def unused_path(path: Path) -> Path:
+    """Return ``path``, with a number after it if it exists."""
+    candidates = (Path(f"{path}{number or ''}") for number in count())
+    return next(one for one in candidates if not os.path.lexists(one))
+
+
+def moving_aside(directory: Path, beside: Path) -> ShellLine:
+    """Return the step that keeps a directory under the name of ``beside``, with ``.old`` after it."""
+    cwd, paths = Path.cwd(), (directory, unused_path(Path(f"{beside}.old")))
+    shown = [str(path.relative_to(cwd) if path.is_relative_to(cwd) else path) for path in paths]
+    return ShellLine(console.join(["mv", *shown]))
+
+
+def commands(steps: Iterable[str]) -> str:
+    """Return steps to paste, as the text after a colon. Together they ask for a password at most once."""
+    steps = list(steps)
+    hints = iter(command_hints(*(step for step in steps if not isinstance(step, ShellLine))))
+    lines = [step if isinstance(step, ShellLine) else next(hints) for step in steps]
+    user = os.environ.get("RAFTKV_USER", "")
+    logins = [line for line in lines if "--user" in line.split() or (user and ":" not in user)]
+    if len(logins) > 1 and "RAFTKV_PASSWORD" not in os.environ:
+        return listed([_ASK_FOR_PASSWORD, *lines, _FORGET_PASSWORD])
+    return listed(lines)

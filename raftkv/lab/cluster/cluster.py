@@ -3,6 +3,7 @@
 import os
 import shutil
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -46,6 +47,7 @@ from raftkv.lab.faults.spec import TOKEN_VARIABLE
 from raftkv.platform.files import DESKTOP_FILES
 from raftkv.platform.processes import Process, start, wait_until
 from raftkv.platform.signals import uninterrupted
+from raftkv.text.switches import parse_switch
 
 if TYPE_CHECKING:
     from raftkv.lab.cluster.diagnosis import Diagnosis
@@ -97,7 +99,7 @@ class LocalCluster:
         self._say = say
         self._note = note
         self._is_behind_link = False
-        self._may_start_empty: set[str] = set()  # see ``_without_data``
+        self._may_start_empty: set[str] = set()  # see ``_prepare_empty_start``
 
     @classmethod
     def open(
@@ -182,6 +184,7 @@ class LocalCluster:
             if not stopped:
                 return []
             self._check_own_ports(stopped)
+            self._prepare_empty_start(stopped)
             lost = self._without_data(stopped)
             if lost and not (keep_majority and self._diagnose().has_majority):
                 raise self._failure(lost)
@@ -285,6 +288,7 @@ class LocalCluster:
         """Stop a member if it is running, start it, and wait for it.
 
         ``flags`` has values for flags of ``raftkv serve``, by name. They apply to this start only.
+        With ``force-new-cluster``, the other members are stopped.
 
         Return True once it is healthy. Return False if it runs without a leader, because too few members are
         running or a partition isolates it.
@@ -293,9 +297,12 @@ class LocalCluster:
         with exclusive(self.layout.root):
             self._settle_move()
             # A joining member asks the cluster, which admits it only if it was removed and added again.
-            if flags.get("initial-cluster-state") != "existing" and self._without_data([member]):
-                raise self._failure([member])
-            if "force-new-cluster" in flags:
+            if flags.get("initial-cluster-state") != "existing":
+                self._prepare_empty_start([member])
+                if self._without_data([member]):
+                    raise self._failure([member])
+            is_forced = parse_switch(flags.get("force-new-cluster", ""))
+            if is_forced:
                 self._check_no_majority_beside(member)
             if self.layout.tls:
                 layouts.make_certificates(self.layout)  # if this fails, the member must keep running
@@ -303,6 +310,8 @@ class LocalCluster:
             if pid := serving_pid(self.layout, member):
                 raise PortsInUse(f"{member.name} was started by hand, as pid {pid}; stop that process first")
             self._check_own_ports([member])
+            if is_forced:
+                self._prepare_forced_start(member, seconds)
             self._start(member, [f"--{flag}={value}" for flag, value in flags.items()])
             try:
                 self._wait([member], lambda: _why_not_ready(member, quorum=False), seconds)
@@ -378,9 +387,9 @@ class LocalCluster:
                 membership.promote(member_id)
                 self._wait([member], lambda: _why_not_ready(member, quorum=True), seconds)
             except BaseException as error:
+                is_cut_off = isinstance(error, MemberDied) and self._is_unknown_across_a_cut(member)
                 self._undo_add(membership, member)
-                lists_differ = isinstance(error, MemberDied) and "--initial-cluster names" in str(error)
-                if lists_differ and cuts_of(fetch_links(self.layout, list(self.silent_members()))):
+                if is_cut_off:
                     raise NotHealthy(
                         f"{member.name} could not join, because a member that is cut off has not heard of "
                         f"it; undo the partition with: {command_hint('heal')}"
@@ -412,6 +421,15 @@ class LocalCluster:
         cuts = cuts_of(fetch_links(self.layout, list(self.silent_members())))
         connected = [one for one in running if cuts.isdisjoint({(one.name, leader), (leader, one.name)})]
         return Membership(connected or running, self._note, self.clients)
+
+    def _is_unknown_across_a_cut(self, added: MemberPlace) -> bool:
+        """Return whether there is a partition, and some member does not list one that was just added."""
+        silent = self.silent_members()
+        if not cuts_of(fetch_links(self.layout, list(silent))):
+            return False
+        asked = (one for one in self.layout.members if one.name not in silent)
+        lists = filter(None, (fetch_member_list([one], _STATUS_SECONDS) for one in asked))
+        return any(added.peer_url not in (one.peer_url for one in listed) for listed in lists)
 
     def _undo_add(self, membership: Membership, member: MemberPlace) -> None:
         """Roll back a failed ``add``.
@@ -455,7 +473,7 @@ class LocalCluster:
             running.append(API_SERVER)
         if running:
             down = advice.commands_for(self.layout, [["down"]], to_delete=to_delete)
-            raise ClusterRunning(f"still running: {', '.join(running)}; stop the cluster first: {down}")
+            raise ClusterRunning(f"still running: {', '.join(running)}; stop the cluster first:{down}")
 
     def clean(self) -> list[Path]:
         """Delete the cluster's data, and return the paths left behind because raftkv did not create them.
@@ -569,6 +587,7 @@ class LocalCluster:
         log = self.layout.log(member)
         if log.exists() and log.stat().st_size > _MAX_LOG_BYTES:
             log.replace(log.with_name("log.1"))
+        self.layout.log_start_file(member).write_text(str(launcher.tail(log, 0).end), encoding="ascii")
         if self.layout.tls:
             layouts.make_certificates(self.layout)
         command = [*member_command(self.layout, member), *flags]  # the last value of a flag counts
@@ -616,20 +635,45 @@ class LocalCluster:
         """Return those of ``members`` that have lost their data while others still have theirs.
 
         Started empty, such a member could vote twice in one term, and a majority of them would be an empty
-        cluster. If no member has any data, prepare for a new cluster instead. Each member may then start
-        empty once, so that they can be restarted one by one. That is not stored: before the next command, the
-        user may have put some data back.
+        cluster.
         """
         layout = self.layout
-        lost = [member for member in members if layout.has_lost_data(member)]
+        return [one for one in members if layout.has_lost_data(one) and one.name not in self._may_start_empty]
+
+    def _prepare_empty_start(self, members: Sequence[MemberPlace]) -> None:
+        """Prepare for a new cluster, if no member has any data.
+
+        Each member may then start empty once, so that they can be restarted one by one. That is not stored:
+        before the next command, the user may have put some data back.
+        """
+        layout = self.layout
         if any(map(layout.has_data, layout.members)):
-            return [member for member in lost if member.name not in self._may_start_empty]
+            return
         self._may_start_empty = {member.name for member in layout.members}
-        if lost or layout.changed:
+        if any(map(layout.has_lost_data, members)) or layout.changed:
             self._say("the data of all members is missing, so the cluster starts empty")
         if layout.changed:  # there is no cluster left to join, so today's members found one
             self._save(layout._replace(changed=False))
-        return []
+
+    def _prepare_forced_start(self, member: MemberPlace, seconds: float) -> None:
+        """Stop the other members, and make sure that ``--force-new-cluster`` takes effect on this one."""
+        if others := [one for one in self.layout.members if self._process(one)]:
+            self._stop_members(others)
+            self._say(f"stopped {names_of(others)}, which the new cluster leaves out")
+        diagnosis = self._diagnose()
+        if (survivor := diagnosis.survivor(member)) and survivor.damaged_file:
+            kept = advice.unused_path(Path(f"{survivor.damaged_file}.damaged"))
+            Path(survivor.damaged_file).rename(kept)
+            self._say(f"{member.name} does without a damaged file, which is now {kept}")
+            diagnosis = self._diagnose()
+        if member not in diagnosis.causes:
+            # A member ignores the flag unless it has run without it since it was forced or restored.
+            self._start(member)
+            try:
+                with suppress(MemberDied):  # the forced start may succeed, or else reports the cause
+                    self._wait_until_responding([member], seconds)
+            finally:
+                self._stop_members([member])
 
     def _check_no_majority_beside(self, forced: MemberPlace) -> None:
         """Raise ``WrongArguments`` if the other members could go on without the one that is to be forced."""

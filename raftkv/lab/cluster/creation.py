@@ -113,7 +113,7 @@ def are_free(members: Sequence[MemberPlace]) -> bool:
 def check_ports(members: Sequence[MemberPlace], advise: Callable[[], str]) -> None:
     """Raise ``PortsInUse``, with this advice, if a program has a port of these members."""
     if taken := advice.taken_ports(members):
-        raise PortsInUse("\n".join([*taken, advise()]))
+        raise PortsInUse("\n".join([*taken, advise()]), taken)
 
 
 # ---------------------------------------------------------------- an existing cluster
@@ -126,7 +126,7 @@ def check_matches(layout: Layout, size: int | None, *, temporary: bool, tls: boo
         change = advice.commands_for(layout, [words], to_delete=True)
         difference = f"has {len(layout.members)} members, not {size}"
         raise mismatch(
-            layout, f"{difference}; to change that by one while it runs: {change}", "-n and --ports"
+            layout, f"{difference}; to change that by one while it runs:{change}", "-n and --ports"
         )
     if temporary and not layout.temporary:
         raise mismatch(layout, "is not temporary", "--tmp")
@@ -139,7 +139,7 @@ def mismatch(layout: Layout, difference: str, option: str) -> WrongArguments:
     return WrongArguments(
         f"the cluster in {layout.root} {difference}; to use it as it is, leave out {option}; "
         "to create another one, choose a directory with --data "
-        f"or remove this one: {advice.commands_for(layout, [['clean']])}"
+        f"or remove this one:{advice.commands_for(layout, [['clean']])}"
     )
 
 
@@ -155,9 +155,9 @@ def refusal_to_replace(layout: Layout, backup: Path, *, has_options: bool = Fals
     lines = [f"--restore makes a new cluster, and there is one in {layout.root}; nothing was changed"]
     if has_options and not advice.is_inside(backup, layout):
         deletion = advice.commands_for(layout, advice.deleting(layout))
-        lines.append(f"to replace it, repeat your command after: {deletion}")
+        lines.append(f"to replace it, repeat your command after:{deletion}")
     else:
-        lines.append(f"to delete it and restore the backup: {advice.for_restore(layout, backup)}")
+        lines.append(f"to delete it and restore the backup:{advice.for_restore(layout, backup)}")
     lines.append("to restore the backup beside it, add: --data DIR --ports auto")
     return WrongArguments("\n".join(lines))
 
@@ -174,6 +174,6 @@ def check_can_move(layout: Layout) -> None:
         "the cluster's ports are taken, and it cannot move: a moved member starts from a snapshot, and its "
         "core does not list Part.SNAPSHOTS in `parts`. Nothing was changed, so it starts again once the "
         "ports are free\n"
-        f"to keep the core and delete the data: {advice.commands_for(layout, [['clean'], again])}\n"
-        f"to keep the data and give up the core: {advice.commands_for(layout, [with_built_in_core])}"
+        f"to keep the core and delete the data:{advice.commands_for(layout, [['clean'], again])}\n"
+        f"to keep the data and give up the core:{advice.commands_for(layout, [with_built_in_core])}"
     )

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing, suppress
 from typing import NamedTuple
 
-from raftkv.errors import DataDirMismatch, RaftKvError
+from raftkv.errors import DataDirMismatch, RaftKvError, StorageCorrupt
 from raftkv.lab.cluster.errors import first_sentence
 from raftkv.lab.cluster.layout import Layout, MemberPlace
 from raftkv.lab.cluster.serving import serving_pid
@@ -25,19 +25,34 @@ from raftkv.server.storage.disk import ReadOnlyDisk
 
 
 class Survivor(NamedTuple):
-    """A member with the term and index of its last entry, and the state after that entry."""
+    """A member with the term and index of its last entry, and the state after that entry.
+
+    ``damaged_file`` keeps the member from starting. Its log was read without that file.
+    """
 
     member: MemberPlace
     last_entry: tuple[int, int]
     needs_login: bool
     listed: list[ListedMember]
     was_removed: bool = False
+    damaged_file: str = ""
 
 
 class _DataOfAnotherMember(DataDirMismatch):
     def __init__(self, owner: MemberPlace) -> None:
         super().__init__(f"it belongs to {owner.name}")
         self.owner = owner
+
+
+class _DiskWithout(ReadOnlyDisk):
+    """The disk as it would be without one file."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__()
+        self._hidden = path
+
+    async def list(self, directory: str) -> list[str]:
+        return [name for name in await super().list(directory) if f"{directory}/{name}" != self._hidden]
 
 
 class Diagnosis:
@@ -98,8 +113,12 @@ class Diagnosis:
 
         That log has every committed entry that any of the readable ones has (Raft paper, §5.4.1).
         """
-        readable = filter(None, map(self._survivor, self.layout.members))
-        return max(readable, key=lambda one: (one.last_entry, not one.was_removed), default=None)
+        readable = filter(None, map(self.survivor, self.layout.members))
+        return max(
+            readable,
+            key=lambda one: (one.last_entry, not one.was_removed, not one.damaged_file),
+            default=None,
+        )
 
     def _are_majority(self, members: Sequence[MemberPlace]) -> bool:
         able = {member.peer_url for member in members}
@@ -122,7 +141,7 @@ class Diagnosis:
             return f"the data of {member.name} is missing from {self.layout.data(member)}"
         if member in self.running:
             return ""
-        survivor = self._survivor(member)
+        survivor = self.survivor(member)
         if survivor is not None and survivor.was_removed:
             return f"the data of {member.name} is that of a member that was removed"
         if member in self.unreadable:
@@ -131,22 +150,28 @@ class Diagnosis:
             return f"{member.name} was added to the cluster, but has not joined it"
         return ""
 
-    def _survivor(self, member: MemberPlace) -> Survivor | None:
-        """Read a member's data, once. Return None if it has none, or is ``unreadable``."""
+    def survivor(self, member: MemberPlace) -> Survivor | None:
+        """Read a member's data, once. Return None if it has none, or its log cannot be read."""
         if self.layout.unsettled_moves():
             return None  # its files may still have the old ports, until the next start settles the move
         if member not in self._survivors and self.layout.has_data(member):
             try:
-                with ThreadPoolExecutor(1) as pool:  # the caller's thread may run an event loop
-                    self._survivors[member] = pool.submit(asyncio.run, _read(self.layout, member)).result()
+                self._survivors[member] = self._read_now(member)
             except (RaftKvError, OSError) as error:
                 self._survivors[member], self.unreadable[member] = None, first_sentence(str(error))
                 if isinstance(error, _DataOfAnotherMember):
                     self._owners[member] = error.owner
+                elif isinstance(error, StorageCorrupt):
+                    with suppress(RaftKvError, OSError):  # the log needs that file
+                        self._survivors[member] = self._read_now(member, without=error.path)
         return self._survivors.get(member)
 
+    def _read_now(self, member: MemberPlace, without: str = "") -> Survivor | None:
+        with ThreadPoolExecutor(1) as pool:  # the caller's thread may run an event loop
+            return pool.submit(asyncio.run, _read(self.layout, member, without)).result()
 
-async def _read(layout: Layout, member: MemberPlace) -> Survivor | None:
+
+async def _read(layout: Layout, member: MemberPlace, without: str) -> Survivor | None:
     """Return None for a member that has joined, but has not received any entry yet."""
     state, directory, _ = survey(DataDir(str(layout.data(member))))
     if state is State.RESTORED_BY_ETCDUTL:
@@ -156,7 +181,7 @@ async def _read(layout: Layout, member: MemberPlace) -> Survivor | None:
 
     if not has_segments(directory.wal):
         raise DataDirMismatch(f"its WAL is missing from {directory.wal}")
-    async with aclosing(ReadOnlyDisk()) as disk:
+    async with aclosing(_DiskWithout(without)) as disk:
         stored = await read_member(disk, directory, directory.wal)
     exclusion = read_record(ExclusionRecord, directory.exclusion)
     is_excluded = exclusion is not None and exclusion.storage_id == stored.identity.storage_id
@@ -171,7 +196,7 @@ async def _read(layout: Layout, member: MemberPlace) -> Survivor | None:
     for other in layout.members:
         if other != member and other.peer_url == own_url:
             raise _DataOfAnotherMember(other)
-    return Survivor(member, (last.term, last.index), machine.auth.enabled, listed, was_removed=is_excluded)
+    return Survivor(member, (last.term, last.index), machine.auth.enabled, listed, is_excluded, without)
 
 
 def _listed(member: MemberInfo) -> ListedMember:

@@ -1,6 +1,7 @@
 """Errors of the local cluster. Every message tells the user what to do next."""
 
 import os
+from collections.abc import Sequence
 
 from raftkv.errors import RaftKvError
 from raftkv.platform.console import program, quote, with_hint_options
@@ -15,12 +16,17 @@ def command_hint(text: str) -> str:
 
 
 def command_hints(*texts: str) -> list[str]:
-    """Return the hints for one line of advice. If one of them deletes data, all name their cluster."""
+    """Return the hints for one piece of advice. If one deletes data, none relies on a variable."""
     name = os.environ.get("RAFTKV_PROGRAM") or program("raftkv")
     # Any other value than a file's name may be several words, such as `uv run raftkv`.
     if os.path.isfile(name):  # noqa: PTH113 - Path.is_file raises in a directory that the user may not enter
         name = quote(name)
     return [f"{name} {text}" for text in with_hint_options(texts)]
+
+
+def listed(lines: Sequence[str]) -> str:
+    """Return what follows a colon: one command on the same line, or several on a line each."""
+    return f" {lines[0]}" if len(lines) == 1 else "".join(f"\n  {line}" for line in lines)
 
 
 def first_sentence(message: str) -> str:
@@ -49,7 +55,11 @@ class UnknownMember(LocalError):
 
 
 class PortsInUse(LocalError):
-    """A member's port is in use. The message names the process that holds it."""
+    """A port is in use. ``taken`` says who has each, if other ports for the members would help."""
+
+    def __init__(self, message: str, taken: Sequence[str] = ()) -> None:
+        super().__init__(message)
+        self.taken = taken
 
 
 class MemberDied(LocalError):

@@ -235,15 +235,15 @@ class Tail(NamedTuple):
     end: int
 
 
-def tail(path: Path, count: int) -> Tail:
-    """Return the last ``count`` lines of a text file. A missing file has no lines."""
+def tail(path: Path, count: int, offset: int = 0) -> Tail:
+    """Return the last ``count`` lines of a text file, after ``offset`` bytes. A missing file has no lines."""
     try:
         with path.open("rb") as file:
             end = file.seek(0, os.SEEK_END)
             # Read ever more of the file's end, until that has enough whole lines.
             start, data, size = end, b"", _BLOCK_BYTES
-            while start > 0 and data.count(b"\n") <= count:
-                start = max(0, end - size)
+            while start > offset and data.count(b"\n") <= count:
+                start = max(offset, end - size)
                 size *= 2
                 file.seek(start)
                 data = file.read(end - start)

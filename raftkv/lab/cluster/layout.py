@@ -144,6 +144,10 @@ class Layout(NamedTuple):
         """Return the file that receives the member's stdout and stderr."""
         return self.folder(member) / "log"
 
+    def log_start_file(self, member: MemberPlace) -> Path:
+        """Return the file that holds the size of the member's log at its last start, in bytes."""
+        return self.folder(member) / "log-start"
+
     def process_file(self, member: MemberPlace) -> Path:
         """Return the file that identifies the member's process."""
         return self.folder(member) / "process.json"
@@ -177,15 +181,16 @@ class Layout(NamedTuple):
         kept = [word for word in self.flags if word in wanted or not word.startswith(replaced)]
         return self._replace(flags=(*kept, *(word for word in wanted if word not in kept)))
 
-    def setting(self, name: str) -> str:
-        """Return the value that ``with_flags`` has given a flag, or ""."""
-        values = [word.partition("=")[2] for word in self.flags if word.startswith(f"--{name}=")]
-        return values[-1] if values else ""
+    @property
+    def settings(self) -> dict[str, str]:
+        """The values that ``with_flags`` has given, by the flags' names."""
+        pairs = (word.removeprefix("--").partition("=") for word in self.flags)
+        return {name: value for name, equals, value in pairs if equals}
 
     @property
     def election_seconds(self) -> float:
         """The members' election timeout, as ``up`` has set it."""
-        milliseconds = self.setting("election-timeout")
+        milliseconds = self.settings.get("election-timeout", "")
         return int(milliseconds) / 1000 if milliseconds.isdecimal() else DEFAULT_ELECTION_SECONDS
 
     def with_tls(self) -> "Layout":
@@ -216,6 +221,31 @@ def default_root(environ: Mapping[str, str], cwd: Path) -> Path:
     """Return the cluster's directory when ``--data`` is not given: ``RAFTKV_DATA`` or ``.raftkv``."""
     chosen = environ.get("RAFTKV_DATA", "")
     return cwd / chosen if chosen else cwd / DEFAULT_FOLDER
+
+
+def nearest_root(environ: Mapping[str, str], cwd: Path) -> Path:
+    """Like ``default_root``, but without a ``.raftkv`` here, take the nearest above if it is this user's."""
+    here = default_root(environ, cwd)
+    above = None if environ.get("RAFTKV_DATA") or os.path.lexists(here) else root_above(cwd)
+    return above if above and _is_own(above) else here
+
+
+def root_above(cwd: Path) -> Path | None:
+    """Return the nearest ``.raftkv`` in the parents of a directory, whoever owns it."""
+    return next(filter(os.path.isdir, (parent / DEFAULT_FOLDER for parent in cwd.parents)), None)
+
+
+def _is_own(root: Path) -> bool:
+    """Return whether this user owns a directory, and any link to it: its marker chooses the code to run."""
+    return files.is_own(root.lstat()) and files.is_own(root.stat())
+
+
+def members_with_data(root: Path) -> Layout | None:
+    """Return a stand-in for a lost marker file, with each member that has data. Its ports are unknown."""
+    names = sorted(path.name for path in root.glob("n*") if re.fullmatch("n[0-9]+", path.name))
+    layout = Layout(root, (), token="", flags=(), made_folder=False)
+    members = tuple(filter(layout.has_data, (MemberPlace(name, 0, 0) for name in names)))
+    return layout._replace(members=members) if members else None
 
 
 def parse_ports(text: str) -> tuple[int, ...]:
@@ -364,7 +394,8 @@ def make_directory(layout: Layout) -> None:
         if any(layout.folder(member).exists() for member in layout.members):
             message += (
                 f"\nif you are restoring a backup, move that directory away, and run: "
-                f"{command_hint('up --restore FILE')}"
+                f"{command_hint('up --restore FILE')}\n"
+                f"if that file was lost, see: {command_hint('doctor')}"
             )
         raise NotOurs(message)
     is_new = not root.exists()

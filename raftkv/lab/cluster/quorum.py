@@ -106,7 +106,7 @@ def _why_no_majority(layout: Layout, quorum: Quorum) -> str:
         return f"{finding}; see: {command_hint('doctor')}"
     cures = (("resume", quorum.paused), ("restart", quorum.stopped))
     steps = [" ".join([subcommand, *names]) for subcommand, names in cures if names]
-    return f"{finding}; to go on: {commands(steps)}" if steps else finding
+    return f"{finding}; to go on:{commands(steps)}" if steps else finding
 
 
 def _why_member_fails(layout: Layout, name: str, quorum: Quorum, view: ClusterView) -> str:

@@ -47,5 +47,5 @@ class LoadedBackup:
         text = f"restored {keys} at revision {store.revision} from {self._path}"
         if self._machine.alarms.raised():
             disarm = with_login(["alarm disarm"]) if self._machine.auth.enabled else ["alarm disarm"]
-            text += f"; its alarms still block writes, until: {commands(disarm)}"
+            text += f"; its alarms still block writes, until:{commands(disarm)}"
         return text

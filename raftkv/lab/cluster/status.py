@@ -1,9 +1,11 @@
 """Cluster status as the members report it: leader, health, lag, connectivity and data size."""
 
 import json
+import re
 import socket
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from http import HTTPStatus
 from typing import Any, NamedTuple
 
@@ -26,9 +28,15 @@ NOT_RUNNING = "not running"
 NO_USER = "etcdserver: user name is empty"
 """etcd's error text for an unauthenticated request."""
 
+_ALARM = re.compile(r"(?:alarm:|ALARM )(\w+)")
+"""An alarm in etcd's API: the first spelling is that of a status, and the second that of a health check."""
+
 
 class MemberView(NamedTuple):
-    """A member's own status. ``leader`` is a member id, or 0 if unknown. ``reason`` is "" if healthy."""
+    """A member's own status. ``leader`` is a member id, or 0 if unknown. ``reason`` is "" if healthy.
+
+    ``alarm`` is the type of an active alarm, such as NOSPACE, or "".
+    """
 
     name: str
     client_url: str
@@ -39,6 +47,7 @@ class MemberView(NamedTuple):
     applied: int
     reason: str
     is_learner: bool = False
+    alarm: str = ""
 
     @property
     def healthy(self) -> bool:
@@ -48,13 +57,7 @@ class MemberView(NamedTuple):
     @property
     def has_alarm(self) -> bool:
         """Whether the member has a leader and an alarm. It has to run for that alarm to be cleared."""
-        # The status has the first spelling. With authentication, the reason is that of the health check.
-        return bool(self.leader) and ("alarm:" in self.reason or self.reason.startswith("ALARM "))
-
-    @property
-    def is_full(self) -> bool:
-        """Whether the member has a leader and a NOSPACE alarm."""
-        return self.has_alarm and "NOSPACE" in self.reason
+        return bool(self.leader and self.alarm)
 
     @property
     def role(self) -> str:
@@ -141,14 +144,19 @@ def fetch_member_status(member: MemberPlace, timeout: float, *, with_health: boo
         return _no_status(member, f"malformed status: {error}")
     errors = status.get("errors") or []
     if errors:
-        return view._replace(reason=", ".join(str(text).strip() for text in errors))
+        return _unhealthy(view, ", ".join(str(text).strip() for text in errors))
     if not with_health:
         return view
     try:
         healthy, reason = client.health()
     except RaftKvError as error:
         return view._replace(reason=_reason(error, member))
-    return view if healthy else view._replace(reason=reason or "not healthy")
+    return view if healthy else _unhealthy(view, reason or "not healthy")
+
+
+def _unhealthy(view: MemberView, reason: str) -> MemberView:
+    alarm = _ALARM.search(reason)
+    return view._replace(reason=reason, alarm=alarm[1] if alarm else "")
 
 
 class ListedMember(NamedTuple):
@@ -166,7 +174,7 @@ class ListedMember(NamedTuple):
 
 
 def fetch_member_list(asked: Sequence[MemberPlace], timeout: float) -> list[ListedMember]:
-    """Return the members as the first of ``asked`` that answers knows them; none if no voter tells."""
+    """Return the members as the first of ``asked`` that answers knows them; none if nobody tells."""
     try:
         members = _members(asked, timeout) if asked else []
     except RaftKvError:
@@ -183,13 +191,10 @@ def fetch_member_list(asked: Sequence[MemberPlace], timeout: float) -> list[List
 
 
 def _members(asked: Sequence[MemberPlace], timeout: float) -> list[dict[str, Any]]:
-    """Return the member list. If authentication is enabled, ask a peer port: a login needs a leader."""
+    """Return the member list. If clients are refused, as for lack of a login, ask a peer port."""
     client = SyncClient([member.client_url for member in asked], timeout, tls=asked[0].tls)
-    try:
+    with suppress(Refused):
         return client.members(serializable=True)
-    except Refused as refusal:
-        if str(refusal) != NO_USER:
-            raise
     peers = SyncClient([member.peer_url for member in asked], timeout, tls=asked[0].peer_tls)
     return list(json.loads(peers.get_text("/members")))
 

@@ -1,9 +1,8 @@
 """``status`` and ``doctor`` where a step of a drill was left out. Their advice heals the cluster."""
 
 import asyncio
-import re
-import shlex
 import shutil
+from unittest.mock import Mock
 
 import pytest
 
@@ -16,7 +15,7 @@ from raftkv.lab.cluster.processes import wait_until
 from raftkv.lab.cluster.status import ListedMember
 from raftkv.server.datadir.layout import DataDir
 from tests.cli.cluster.logs import write_log
-from tests.cli.command import SECONDS, Here, must, ports_text
+from tests.cli.command import SECONDS, Here, must, ports_text, run_steps, steps_in
 
 
 @pytest.fixture
@@ -36,12 +35,13 @@ def lose(command, *names):
 
 
 def follow(command, problem, **variables):
-    """Run the commands that ``doctor`` advises for a problem. The last one must succeed."""
+    """Run the commands that ``doctor`` advises for a problem."""
     (cure,) = {one["advice"] for one in command.json("doctor")["findings"] if problem in one["text"]}
-    results = [
-        command(*shlex.split(line), **variables) for line in re.findall(r"[:;] raftkv ([^;\n]+)", cure)
-    ]
-    assert results[-1].returncode == Exit.OK, results
+    run_steps(command, steps_in(cure), **variables)
+
+
+def problems(command, *options):
+    return [one["text"] for one in command.json("doctor", *options)["findings"] if one["advice"]]
 
 
 def assert_healed(command):
@@ -86,8 +86,8 @@ def test_advice_for_a_lost_majority_recovers_from_a_learner_that_is_ahead(comman
     lose(command, "n2", "n3")
     command("restart", "n1")
     said = command("doctor").stdout
-    assert "keep only the log of n4, so acknowledged writes may be lost" in said
-    assert f"delete the data of n1; first copy it elsewhere: {command.root / 'n1' / 'data'}" in said
+    assert "has only the log of n4, so acknowledged writes may be lost" in said
+    assert "mv .raftkv/n1/data .raftkv/n1.old" in said
     follow(command, "is missing from")
     assert must(command, "get", "shape") == "shape\nround\n"
 
@@ -113,7 +113,7 @@ def test_advice_includes_the_login_that_its_commands_need(command):
     for name in ("n1", "n2"):  # so that both have enabled authentication
         must(command, "get", "colour", "--endpoints", name, "--user", "root:r")
     lose(command, "n3")
-    assert command("doctor").stdout.count("--user root;") == 1
+    assert command("doctor").stdout.count("add --user root\n") == 1
     must(command, "down")
     assert command("up").stderr.count("--user root") == 2
     lose(command, "n2")
@@ -190,6 +190,7 @@ def test_up_starts_a_cluster_whose_members_have_changed(command):
 def test_full_store(command):
     command("restart", "n1", "--quota-backend-bytes", "500000")
     assert any("space exceeded" in command("put", "report", "x" * 100_000).stderr for _ in range(20))
+    assert problems(command) == ["alarm NOSPACE on n1 blocks writes"]
     follow(command, "blocks writes")
     assert command("put", "report", "short").returncode == Exit.OK
 
@@ -200,10 +201,10 @@ def test_full_store(command):
         ("", None, "restore a backup for each member first"),
         ("n1 n2 n3", None, "start the cluster with: "),
         ("n1", None, "restore it for n2, n3 too"),
-        ("n1 n2", None, "replace n3: "),
-        ("n1 n2 n3", "removed", "replace n3: "),
-        ("n1 n2 n3", "learner", "replace n3: "),
-        ("n1 n3", "learner", "delete its old data"),
+        ("n1 n2", None, "replace n3:"),
+        ("n1 n2 n3", "removed", "replace n3:"),
+        ("n1 n2 n3", "learner", "replace n3:"),
+        ("n1 n3", "learner", "n3.old"),
         ("n1 n2", "voter", "so let it join: "),
     ],
 )
@@ -252,7 +253,7 @@ def test_the_newest_log_has_the_highest_term_and_then_the_highest_index(tmp_path
 def test_advice_names_a_survivor_that_it_cannot_read(tmp_path):
     text = advice_with_logs(tmp_path, damaged=["n1"], n1=[1, 2], n2=[1])
     assert "cannot read the data of n1" in text
-    assert "delete the data of n1" in text
+    assert "n1.old" in text
     assert "make n2 a new cluster" in text
 
 
@@ -298,3 +299,42 @@ def test_add_names_the_partition_that_keeps_the_member_from_joining(tmp_path):
         command.end()
     assert "undo the partition with: raftkv heal" in failure
     assert "--initial-cluster" not in failure
+
+
+@pytest.mark.e2e
+def test_doctor_counts_one_cause_as_one_problem(tmp_path):
+    command = Here(tmp_path)
+    try:
+        for line in ("up --chaos --ports auto", "partition n1"):
+            must(command, *line.split())
+        assert problems(command) == ["injected faults: n1-n2 cut; n1-n3 cut"]
+        for line in ("heal", "kill n2 n3"):
+            must(command, *line.split())
+        assert wait_until(lambda: not command.json("status")["leader"], SECONDS)
+        assert problems(command) == ["n2 is not running", "n3 is not running"]
+    finally:
+        command.end()
+
+
+@pytest.mark.e2e
+def test_doctor_fails_if_it_cannot_log_in_and_asks_once(command, monkeypatch):
+    for line in ("user add root:r", "auth enable"):
+        must(command, *line.split())
+    (problem,) = problems(command, "--user", "root:wrong")
+    assert problem.startswith("cannot log in as root")
+    assert problems(command) == []
+    prompt = Mock(return_value="r")
+    monkeypatch.setattr("getpass.getpass", prompt)
+    must(command, "doctor", "--user", "root")
+    must(command, "defrag", "--cluster", "--user", "root")
+    assert prompt.call_count == 2
+
+
+@pytest.mark.e2e
+def test_doctor_reports_only_errors_since_the_last_start(command):
+    with (command.root / "n1/log").open("a") as log:
+        log.write("2027-01-01T00:00:00.000Z error n1: made up\n")
+    (problem,) = problems(command)
+    assert "made up" in problem
+    must(command, "restart", "n1")
+    assert not any("made up" in one for one in problems(command))

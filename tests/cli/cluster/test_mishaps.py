@@ -5,6 +5,8 @@ import os
 import re
 import shlex
 import shutil
+import subprocess
+import sys
 from itertools import product
 from typing import NamedTuple
 
@@ -18,7 +20,7 @@ from raftkv.lab.cluster.errors import DataLost
 from raftkv.lab.cluster.layout import MARKER, load, save
 from raftkv.lab.cluster.processes import wait_until
 from raftkv.server.config import Config
-from tests.cli.command import SECONDS, Here, must, ports_text
+from tests.cli.command import SECONDS, Here, environment, must, ports_text, run_steps, steps_in
 from tests.operator import etcdutl
 
 pytestmark = pytest.mark.e2e
@@ -111,9 +113,8 @@ def enable_users(command):
 
 
 def printed_commands(output):
-    """Return the commands that a message gives to be pasted. After "see:" come commands that only look."""
-    lines = re.findall(r"(?<!see): (raftkv .*)", output)
-    return [shlex.split(text)[1:] for line in lines for text in line.split("; ")]
+    """Return the subcommands of raftkv that a message gives to be pasted."""
+    return [words for program, *words in steps_in(output) if program == "raftkv"]
 
 
 def follow(command, failed):
@@ -121,14 +122,8 @@ def follow(command, failed):
     output = failed.stdout + failed.stderr
     assert failed.returncode == Exit.FAILED, output
     assert not re.search(r"\d\dT\d\d:|--wal-dir|start it empty", output), "a log line, or advice for `serve`"
-    steps = printed_commands(output)
-    assert steps, output
-    assert list(failed.args) not in steps
-    for words in steps:
-        done = command(*words, RAFTKV_PASSWORD="r")
-        # A member that runs has no leader yet if the next command is to give it one.
-        allowed = (Exit.OK, Exit.NO_LEADER) if words[0] == "restart" else (Exit.OK,)
-        assert done.returncode in allowed, f"{output}\n{words}: {done.stdout}{done.stderr}"
+    assert list(failed.args) not in printed_commands(output)
+    run_steps(command, steps_in(output), RAFTKV_PASSWORD="r")
     return output
 
 
@@ -177,6 +172,72 @@ def test_the_printed_commands_bring_back_every_key(command, mishap):
     assert_whole(command, mishap.size, keys, **login)
 
 
+def newer_log_on_n2(command):
+    """Leave n2 with the only copy of a write, and return its WAL files."""
+    start(command)
+    for line in ("stop n3", "put shape round", "down"):
+        must(command, *line.split())
+    shutil.rmtree(command.root / "n1")
+    return sorted(command.root.glob("n2/data/member/wal/*.wal"))
+
+
+@pytest.mark.parametrize("size", [0, pytest.param(5, marks=pytest.mark.long)])
+def test_a_damaged_spare_file_does_not_cost_the_newest_log(command, size):
+    spare = newer_log_on_n2(command)[-1]
+    os.truncate(spare, size)
+    output = follow(command, command("doctor"))
+    assert f"can do without the damaged {spare}" in output
+    assert_whole(command, 3, {"colour": "red", "shape": "round"})
+
+
+def test_a_log_that_cannot_be_read_is_named_and_kept(command):
+    used = newer_log_on_n2(command)[0]
+    with used.open("r+b") as file:
+        file.write(b"damaged")
+    content = used.read_bytes()
+    assert f"may be the newest: {used}" in follow(command, command("up"))
+    assert (command.root / "n2.old/member/wal" / used.name).read_bytes() == content
+
+
+def test_the_advice_runs_under_set_e_and_asks_for_the_password_once(command):
+    start(command)
+    enable_users(command)
+    assert_whole(command, 3, {"colour": "red"}, **LOGIN)
+    must(command, "down")
+    for name in ("n2", "n3"):
+        DAMAGE["truncated WAL"](command.root / name)
+    said = command("up").stderr
+    assert "--data" not in said
+    lines = re.findall(r"(?:cluster: |^  )((?:raftkv|mv|export|unset) .*)", said, re.M)
+    # Without a terminal, a prompt reads stdin, so a second one would find nothing.
+    done = subprocess.run(
+        ["sh", "-ec", "\n".join([f'raftkv() {{ {shlex.quote(sys.executable)} -m raftkv "$@"; }}', *lines])],
+        cwd=command.directory,
+        env=environment(),
+        input="r\n",
+        capture_output=True,
+        text=True,
+        start_new_session=True,
+        check=False,
+    )
+    assert (done.returncode, done.stderr.lower().count("password:")) == (0, 1), done.stderr
+    assert_whole(command, 3, {"colour": "red"}, **LOGIN)
+
+
+def test_doctor_keeps_the_keys_of_a_cluster_without_its_marker(command):
+    start(command, 1)
+    marker = (command.root / MARKER).rename(command.directory / "aside")
+    running = command("doctor")
+    marker.rename(command.root / MARKER)
+    assert running.returncode == Exit.FAILED
+    assert f"kill {command.pids()['n1']}" in running.stdout
+    must(command, "down")
+    (command.root / MARKER).unlink()
+    assert "see: raftkv doctor" in command("up", "--ports", "auto").stderr
+    run_steps(command, steps_in(command("doctor").stdout), RAFTKV_PORTS="auto")
+    assert_whole(command, 3, {"colour": "red"})
+
+
 def test_a_member_can_be_forgotten(command):
     start(command)
     must(command, "down")
@@ -216,15 +277,15 @@ def test_no_command_repeats_a_start_that_has_failed_until_the_data_is_repaired(c
     assert printed_commands(command("doctor").stdout) == [["restart", "n2"], ["restart", "n3"]]
 
 
-def test_a_member_of_another_cluster_is_replaced_only_after_a_warning(command, tmp_path):
+def test_a_member_of_another_cluster_is_replaced_and_its_data_is_kept(command, tmp_path):
     start(command)
     must(command, "snapshot", "save", "backup")
     must(command, "down")
     layout = load(command.root)
     etcdutl.restore_backup(tmp_path / "backup", config_of(layout, "n3"), command.root / "n3/data/member")
     assert "2 of the 3 voters refuse this member" in command("up").stderr
-    output = follow(command, command("doctor"))
-    assert f"copy what you need from {command.root / 'n3' / 'data'}" in output
+    follow(command, command("doctor"))
+    assert (command.root / "n3.old/member/snap/db").exists()
     assert_whole(command, 3, {"colour": "red"})
 
 

@@ -203,17 +203,6 @@ def test_a_core_without_snapshots_is_not_moved_and_the_advice_works(mine, keeps_
         must(mine, "up", "--core", "")
 
 
-def test_a_fallback_to_the_usual_port_is_announced_to_a_user_of_other_ports(mine, json_member, monkeypatch):
-    url = json_member({}).url
-    port = int(url.rpartition(":")[2])
-    monkeypatch.setattr("raftkv.lab.cluster.layout.DEFAULT_PORTS", (port,))
-    for ports in ("auto", "1,2"):
-        assert f"this goes to {url}" in mine("put", "k", "v", RAFTKV_PORTS=ports).stderr
-    for ports in ("", f"{port},2"):
-        assert mine("put", "k", "v", RAFTKV_PORTS=ports).stderr == ""
-    assert mine("put", "k", "v", "--endpoints", url, RAFTKV_PORTS="auto").stderr == ""
-
-
 @pytest.mark.parametrize("failing", ["n2/*/wal/*", MARKER, "n2/data/member"])
 def test_a_plain_up_works_after_a_move_that_failed(mine, monkeypatch, failing):
     must(mine, "up", "-n", "2", "--ports", "auto")  # so neither half of the members is a majority

@@ -1,4 +1,4 @@
-"""The options of ``up`` that restore a backup, and that set the pace of snapshots and elections."""
+"""The options of ``up`` that restore a backup, and the flags of ``serve`` that it passes on."""
 
 import errno
 import re
@@ -10,8 +10,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftkv.cli.admin.etcd_flags import ALL_FLAGS
+from raftkv.cli.cluster.parser import serve_flags
+from raftkv.cli.cluster.settings import ONE_START_FLAGS, REFUSED_FLAGS
 from raftkv.cli.exits import Exit
+from raftkv.cli.parser import build_parser
 from raftkv.lab.cluster import layout as layouts
+from raftkv.lab.cluster.cluster import member_command
 from raftkv.platform import files
 from raftkv.server.config import Config
 from tests.cli.command import Here, follow, must
@@ -119,7 +124,13 @@ def test_a_restore_that_fails_leaves_nothing(here, backups, monkeypatch, failing
 @pytest.mark.parametrize(
     "option",
     [f"--election-timeout={text}" for text in ("150", "5001", "6s", "5", "soon", "-1")]
-    + [f"--snapshot-count={text}" for text in ("-1", "ten")],
+    + [f"--snapshot-count={text}" for text in ("-1", "ten")]
+    + ["--heartbeat-interval=300", "--auto-compaction-retention=soon", "--discovery=x"]
+    + [
+        f"--{name}={'new' if name.endswith('state') else 1}"
+        for name in (*REFUSED_FLAGS, *ONE_START_FLAGS)
+        if name not in ("chaos", "core")
+    ],
 )
 def test_an_invalid_setting_creates_nothing(here, option):
     done = here("up", "--ports", "auto", option)
@@ -148,3 +159,40 @@ def test_settings_are_remembered_announced_and_forgotten(here):
     must(here, "down")
     follow(here, printed, "until a start with")
     assert layouts.load(here.root).flags == ()
+
+
+def test_up_and_restart_parse_every_flag_of_serve():
+    parser = build_parser("up")
+    for name, flag in ALL_FLAGS.items():
+        for words in (["up"], ["restart", "n1"]):
+            value = "existing" if name == "initial-cluster-state" else "true"
+            if name not in ("chaos", "core"):
+                assert serve_flags(parser.parse_args([*words, f"--{name}={value}"])) == {flag.name: value}
+    arguments = parser.parse_args(["restart", "--lease-reads", "n1", "--force-new-cluster=False"])
+    assert serve_flags(arguments) == {"lease-reads": "true", "force-new-cluster": "false"}
+
+
+def test_the_flags_that_the_cluster_sets_are_refused(tmp_path):
+    layout = layouts.plan(tmp_path, 1).with_tls()._replace(chaos=True, changed=True)
+    own = {word[2:] for word in member_command(layout, layout.members[0]) if word.startswith("--")}
+    assert own <= {*REFUSED_FLAGS, *ONE_START_FLAGS}
+
+
+@pytest.mark.e2e
+def test_any_flag_is_remembered_and_restart_overrides_it_once(here):
+    def is_large_put_accepted():
+        return here("put", "k", "v" * 3000).returncode == Exit.OK
+
+    must(
+        here, "up", "-n", "1", "--ports", "auto", "--max-request-bytes", "2000", "--heartbeat-interval", "50"
+    )
+    assert not is_large_put_accepted()
+    must(here, "restart", "n1", "--max-request-bytes", "9000")
+    assert is_large_put_accepted()
+    must(here, "down")
+    printed = must(here, "up", "--election-timeout", "300")  # valid only with the remembered heartbeat
+    assert not is_large_put_accepted()
+    must(here, "down")
+    assert here("up", "--heartbeat-interval", "").returncode == Exit.USAGE
+    follow(here, printed, "until a start with")
+    assert is_large_put_accepted()

@@ -3,7 +3,6 @@
 import io
 import json
 import os
-import re
 from itertools import count
 
 import pytest
@@ -243,10 +242,10 @@ def test_txn_keeps_raw_bytes(cli, store):
     assert store() == {b"a": b"\xe9\x81", b"b": b"x\ry\xef\xbb\xbf"}
 
 
-def test_txn_warns_about_lines_after_its_third_part(cli, store):
+def test_txn_refuses_lines_after_its_third_part(cli, store):
     code, _, errors = cli("txn", stdin="\nput a 1\n\n\n\nput b 2\n")
-    assert (code, store()) == (Exit.OK, {b"a": b"1"})
-    assert errors.startswith("raftkv: stdin, line 6: ignored")
+    assert (code, store()) == (Exit.USAGE, {})
+    assert errors.startswith("raftkv: stdin, line 6: a txn has three parts")
 
 
 @pytest.mark.parametrize(
@@ -276,20 +275,15 @@ def test_a_txn_in_a_shell_script_reads_the_lines_that_follow_it(encoding, end, c
 # ---------------------------------------------------------------- put
 
 
-def test_put_with_an_empty_stdin_names_the_revision_of_the_old_value(cli, store):
+def test_put_without_a_value_changes_nothing(cli, store):
     cli("put", "city", "Bonn")
-    cli("put", "other", "key")
-    code, output, errors = cli("put", "city")
-    assert (code, output, store()[b"city"]) == (Exit.OK, "OK\n", b"")
-    found = re.fullmatch(r"raftkv: warning: .* revision \d+ still has the old value: raftkv (.*)\n", errors)
-    assert cli(*found[1].split())[1] == "city\nBonn\n"
+    code, _, errors = cli("put", "city")
+    assert (code, 'write ""' in errors) == (Exit.USAGE, True)
+    cli("shell", stdin="put city\n" + "# a long script\n" * 20_000)
+    assert store() == {b"city": b"Bonn"}
 
 
-def test_put_of_a_new_key_with_an_empty_stdin_warns_without_a_revision(cli):
-    assert cli("put", "k")[2] == "raftkv: warning: no VALUE given and stdin is empty, so 'k' is now empty\n"
-
-
-def test_put_does_not_warn_when_the_value_is_given(cli):
+def test_put_takes_a_value_in_each_way(cli):
     assert cli("put", "k", stdin="v") == (Exit.OK, "OK\n", "")
     assert cli("put", "k", "--ignore-value") == (Exit.OK, "OK\n", "")
     assert cli("put", "k", "") == (Exit.OK, "OK\n", "")
