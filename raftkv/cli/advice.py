@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from raftkv.cli.connection import (
     cluster_directory,
     endpoints,
+    etcdctl_means_other,
     find_layout,
     given_endpoints,
     is_member_name,
@@ -165,13 +166,20 @@ def options_for_hint(
     if urls and (arguments.endpoint or deletes):
         options["--endpoints"] = ",".join(re.sub("[^/]*@", "", one) for one in given)  # without USER:PASSWORD
     if not urls or urls != given:
-        would_stray = needs_endpoints and bool(os.environ.get("RAFTKV_ENDPOINTS"))
+        would_stray = needs_endpoints and _variables_name_other_cluster(arguments)
         options |= _data_option(arguments, words, deletes=deletes, also_default=would_stray)
     # The advice to ``add`` follows a ``remove``, and needs the same login.
     repeats_login = "--user" in flags and (bool(options) or words[0] == "add")
     if repeats_login and (user := (arguments.user or "").partition(":")[0]):
         options["--user"] = user
     return options | _tls_options(arguments) if is_client and "--endpoints" in flags else options
+
+
+def _variables_name_other_cluster(arguments: argparse.Namespace) -> bool:
+    if os.environ.get("RAFTKV_ENDPOINTS"):
+        return True
+    layout = _readable_layout(arguments)
+    return layout is not None and etcdctl_means_other([member.client_url for member in layout.members])
 
 
 def _up_options(arguments: argparse.Namespace, words: Sequence[str]) -> dict[str, str]:
@@ -216,11 +224,11 @@ def _data_option(
     arguments: argparse.Namespace, words: Sequence[str], *, deletes: bool, also_default: bool
 ) -> dict[str, str]:
     """Return ``--data``, unless the suggested ``words`` find the cluster of ``arguments`` without it."""
-    from raftkv.lab.cluster.layout import default_root, nearest_root
+    from raftkv.lab.cluster.layout import MARKER, default_root, nearest_root
 
-    if not arguments.data and not _readable_layout(arguments):
-        return {}
     directory = cluster_directory(arguments)
+    if not arguments.data and not os.path.exists(directory / MARKER):  # noqa: PTH110 - it must not raise
+        return {}
     stays_here = (
         words[0] in ("up", "clean") or [*words[:2]] == ["kube", "up"] or ("down" in words and deletes)
     )

@@ -254,15 +254,19 @@ def _doubt(arguments: argparse.Namespace, urls: list[str]) -> str:
     """Return why the user may mean another cluster than the one at ``urls``, or ""."""
     if arguments.data or given_endpoints(arguments):
         return ""
-    if of_etcdctl := os.environ.get("ETCDCTL_ENDPOINTS", "").strip():
-        named = {_loopback_port(url.strip()) for url in of_etcdctl.split(",")}
-        if named.isdisjoint(map(_loopback_port, urls)):
-            return "ETCDCTL_ENDPOINTS names another cluster, and raftkv does not read it"
+    if etcdctl_means_other(urls):
+        return "ETCDCTL_ENDPOINTS names another cluster, and raftkv does not read it"
     if local_layout(arguments):
         return ""
     from raftkv.lab.cluster.advice import doubt_about_usual_port  # slow to import
 
     return doubt_about_usual_port(cluster_directory(arguments))
+
+
+def etcdctl_means_other(urls: list[str]) -> bool:
+    """Return whether ``ETCDCTL_ENDPOINTS`` is set, and names none of these URLs on this machine."""
+    named = os.environ.get("ETCDCTL_ENDPOINTS", "").replace(",", " ").split()
+    return bool(named) and {*map(_loopback_port, named)}.isdisjoint(map(_loopback_port, urls))
 
 
 def _refuse_or_warn(arguments: argparse.Namespace, urls: list[str], doubt: str) -> None:

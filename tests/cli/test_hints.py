@@ -103,6 +103,11 @@ def test_endpoints_in_the_environment_do_not_divert_a_hint(suggest, monkeypatch)
     assert suggest("get k", "compaction 5; defrag") == "compaction 5 --endpoints a:1; defrag --endpoints a:1"
 
 
+def test_a_hint_is_not_refused_for_etcdctls_variable(suggest, monkeypatch):
+    monkeypatch.setenv("ETCDCTL_ENDPOINTS", "a:1")
+    assert suggest("doctor", "defrag; ps") == "defrag --data ROOT; ps"
+
+
 def test_down_names_a_temporary_cluster_above_because_it_deletes_it(here, suggest, monkeypatch):
     target = here.root.rename(here.directory / "elsewhere")
     here.root.symlink_to(target)

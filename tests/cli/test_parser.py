@@ -151,8 +151,8 @@ def test_a_missing_subcommand_is_not_blamed_on_its_flag(cli):
 
 
 def test_a_value_with_dashes_is_not_reported_as_a_flag(cli):
-    _, _, errors = cli("user", "add", "u", "--new-user-password", "--secret")
-    assert errors.endswith("argument --new-user-password: expected one argument\n")
+    _, _, errors = cli("user", "add", "--new-user-password", "--secret")
+    assert errors.endswith("required: NAME[:PASSWORD]\n")
 
 
 def test_suggestion_is_printed_as_json_when_requested(cli):
@@ -197,7 +197,7 @@ def test_client_options_are_accepted_before_the_subcommand() -> None:
     assert (arguments.write_out, arguments.hex, arguments.json, arguments.endpoint) == (
         "table",
         True,
-        False,
+        None,
         None,
     )
     arguments = build_parser().parse_args(["--endpoints", "a:1", "lease", "list", "--endpoints", "b:1"])

@@ -109,10 +109,14 @@ def _add_other_serve_flags(parser: Parser) -> None:
     # After a switch of ``restart``, the next word is a member's name.
     has_positionals = any(not argument.option_strings for argument in parser.arguments())
     switch = {"action": "store_const"} if has_positionals else {"nargs": "?"}
-    for name, flag in ALL_FLAGS.items():
-        if name == flag.name and f"--{name}" not in own:
-            options = {**switch, "const": "true"} if flag.is_switch else {}
-            _add_serve_flag(parser, *flag.names, metavar="VALUE", help=argparse.SUPPRESS, **options)
+    spellings: dict[str, list[str]] = {}
+    for spelling, flag in ALL_FLAGS.items():
+        if f"--{spelling}" not in own:
+            spellings.setdefault(flag.name, []).append(spelling)
+    for name, names in spellings.items():
+        options = {**switch, "const": "true"} if ALL_FLAGS[name].is_switch else {}
+        aliases = [one for one in names if one != name]
+        _add_serve_flag(parser, name, *aliases, metavar="VALUE", help=argparse.SUPPRESS, **options)
 
 
 def serve_flags(arguments: argparse.Namespace) -> dict[str, str]:

@@ -71,7 +71,7 @@ def test_settings_that_agree_with_the_usual_port_are_no_doubt(tmp_path, usual):
     [({7: "a"}, None, True), ({7: "a", 8: "b"}, 7, True), ({7: "a"}, 7, False), ({7: "a"}, 9, False)],
     ids=["another user's", "one of two of mine", "my only one", "started by hand"],
 )
-def test_a_cluster_on_other_ports_is_a_doubt(tmp_path, usual, monkeypatch, own, holder, is_refused):
+def test_a_cluster_on_other_ports_is_a_doubt(tmp_path, usual, monkeypatch, *, own, holder, is_refused):
     monkeypatch.setattr("raftkv.lab.cluster.advice.running_clusters", lambda: own)
     monkeypatch.setattr("raftkv.lab.cluster.advice.port_holder", lambda port: holder)
     assert Here(tmp_path)("del", "k").returncode == (Exit.USAGE if is_refused else Exit.OK)

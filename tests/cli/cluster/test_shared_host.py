@@ -120,7 +120,7 @@ def test_a_second_terminal_is_told_where_the_cluster_is(mine, theirs, monkeypatc
     monkeypatch.setattr(advice, "DEFAULT_PORTS", ports)
     monkeypatch.setattr(advice, "MAX_OTHER_CLUSTERS", None)  # other tests run clusters too
     refusal = mine("up", "--ports", ports_text(ports)).stderr
-    assert "commands without --endpoints, such as put, would reach" in refusal
+    assert "commands without --endpoints, such as get, would reach" in refusal
     assert "up --ports auto" in refusal
     for text in (refusal, mine("kill", "n1").stderr):
         assert f"export RAFTKV_DATA={theirs.root}\n" in text
@@ -149,7 +149,7 @@ def test_a_cluster_moves_with_all_its_data(mine):
 
     with socket.create_server(("127.0.0.1", ports[0])):
         assert must(mine, "get", "k") == "k\nnew\n"
-        assert mine("up").stderr.endswith("raftkv down; raftkv up --ports auto\n")
+        assert mine("up").stderr.endswith(":\n  raftkv down\n  raftkv up --ports auto\n")
         assert "still running" in mine("up", "--ports", "auto").stderr
         must(mine, "down")
         assert re.search(r"old files remain, and take [1-9]\d* MB", mine("up", "--ports", "auto").stderr)

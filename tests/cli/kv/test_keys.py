@@ -195,7 +195,7 @@ def test_get_sends_the_same_request_as_etcdctl(json_member: Start) -> None:
         (["put", "a", "b", "--ignore-value"], "leave VALUE out"),
         (["put", "a", "b", "--lease", "xyz"], "in hexadecimal"),
         (["get", "a", "--command-timeout", "soon"], "use a duration such as 5s"),
-        (["lease", "revoke", "-1"], "in hexadecimal"),
+        (["lease", "revoke", "1" * 17], "in hexadecimal"),
         (["elect", "captain"], "PROPOSAL to campaign"),
         (["make-mirror", "h:1", "--dest-prefix", "a", "--no-dest-prefix"], "choose one"),
         (["check", "perf", "--prefix", ""], "must not be empty"),
@@ -220,7 +220,7 @@ def test_errors_include_advice_in_text_and_in_json(
     url = json_member({"error": message, "code": 8, "message": message}, 429).url
     assert main(["put", "k", "v", "--endpoints", url]) == Exit.FAILED
     error = capsys.readouterr().err
-    assert error.startswith(f"raftkv: {message}\n  free space: raftkv compaction REVISION")
+    assert error.startswith(f"raftkv: {message}\n  free space:\n    raftkv compaction REVISION")
     monkeypatch.setenv("RAFTKV_WRITE_OUT", "json")
     monkeypatch.setenv("RAFTKV_ENDPOINTS", url)
     assert main(["put", "k", "v"]) == Exit.FAILED
