@@ -185,7 +185,7 @@ def _for_lost_majority(diagnosis: Diagnosis, _member: MemberPlace | None) -> str
     layout, newest = diagnosis.layout, diagnosis.newest()
     lines = ["too few voters can start for a majority"]
     for member, problem in diagnosis.unreadable.items():
-        if diagnosis.survivor(member) is None:
+        if newest is None or member != newest.member:
             lines.append(f"cannot read the data of {member.name}, which may be the newest: {problem}")
     if lost := [member for member in layout.members if not layout.has_data(member)]:
         lines.append(f"if you are restoring a backup, restore it for {names_of(lost)} too, and stop here")

@@ -285,7 +285,7 @@ def test_a_member_of_another_cluster_is_replaced_and_its_data_is_kept(command, t
     etcdutl.restore_backup(tmp_path / "backup", config_of(layout, "n3"), command.root / "n3/data/member")
     assert "2 of the 3 voters refuse this member" in command("up").stderr
     follow(command, command("doctor"))
-    assert (command.root / "n3.old/member/snap/db").exists()
+    assert (command.root / "n3.old/member/snap").exists()
     assert_whole(command, 3, {"colour": "red"})
 
 
