@@ -169,7 +169,7 @@ def options_for_hint(
         would_stray = needs_endpoints and _variables_name_other_cluster(arguments)
         options |= _data_option(arguments, words, deletes=deletes, also_default=would_stray)
     # The advice to ``add`` follows a ``remove``, and needs the same login.
-    repeats_login = "--user" in flags and (bool(options) or words[0] == "add")
+    repeats_login = "--user" in flags and (bool(options) or deletes or words[0] == "add")
     if repeats_login and (user := (arguments.user or "").partition(":")[0]):
         options["--user"] = user
     return options | _tls_options(arguments) if is_client and "--endpoints" in flags else options

@@ -88,6 +88,7 @@ def test_cluster_flags_agree_with_every_parser(parser):
         ("get k --insecure-transport=false", "defrag", "defrag --insecure-transport=false"),
         ("--endpoints a:1 --cacert c doctor", "defrag", "defrag"),
         ("doctor", "remove n1; add", "remove n1; add"),
+        ("doctor --user a:secret", "remove n1; add", "remove n1 --user a; add --user a"),
         ("up", "down; clean", "down; clean"),
     ],
 )
