@@ -6,7 +6,11 @@ COMPACTED = "etcdserver: mvcc: required revision has been compacted"
 
 
 class Unreachable(RaftKvError):
-    """No connection could be made, so nothing was sent."""
+    """No connection could be made, so nothing was sent. With ``is_tls_failure``, a server is listening."""
+
+    def __init__(self, *args: object, is_tls_failure: bool = False) -> None:
+        super().__init__(*args)
+        self.is_tls_failure = is_tls_failure
 
 
 class NoAnswer(RaftKvError):

@@ -1,11 +1,12 @@
 """Operations for a transaction. Each function corresponds to the ``Client`` method of the same name."""
 
 from collections.abc import Callable, Mapping
+from enum import IntEnum
 from typing import Any, TypedDict, Unpack
 
 from raftkv.client.arguments import LeaseRef, flag, id_of_lease, integer
 from raftkv.client.keys import Text, as_bytes, prefix_of, range_of
-from raftkv.schema.kv import DeleteRangeRequest, PutRequest, RangeRequest, RequestOp
+from raftkv.schema.kv import DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, SortOrder, SortTarget
 
 
 class RangeOptions(TypedDict, total=False):
@@ -42,6 +43,7 @@ class PutOptions(TypedDict, total=False):
 
 
 _CHECKS: dict[object, Callable[[str, object], int]] = {int: integer, bool: flag, int | LeaseRef: id_of_lease}
+_ENUMS: dict[str, type[IntEnum]] = {"sort_order": SortOrder, "sort_target": SortTarget}
 
 
 def get(key: Text, *, revision: int = 0, serializable: bool = False) -> RequestOp:
@@ -99,4 +101,12 @@ def _checked(options: Mapping[str, object], declared: type) -> dict[str, Any]:
     for name in options:
         if name not in types:
             raise TypeError(f"unknown option {name!r}; the options are {', '.join(types)}")
-    return {name: _CHECKS[types[name]](name, value) for name, value in options.items()}
+    return {
+        name: (_choice if name in _ENUMS else _CHECKS[types[name]])(name, value)
+        for name, value in options.items()
+    }
+
+
+def _choice(name: str, value: object) -> int:
+    kind = _ENUMS[name]
+    return integer(name, value, f"one of {', '.join(f'{kind.__name__}.{one.name}' for one in kind)}")

@@ -229,4 +229,5 @@ class Call:
         for failure in reversed(self._failures):
             if not isinstance(failure, Unreachable):
                 return failure
-        return Unreachable("; ".join(str(failure) for failure in self._failures))
+        is_tls_failure = any(isinstance(one, Unreachable) and one.is_tls_failure for one in self._failures)
+        return Unreachable("; ".join(map(str, self._failures)), is_tls_failure=is_tls_failure)

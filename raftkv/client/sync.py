@@ -447,7 +447,8 @@ class SyncClient:
                 connection.connect()
             except OSError as error:
                 reason = handshake_failure(error) if endpoint.scheme == "https" else ""
-                raise Unreachable(f"{endpoint.url}: {reason or error.strerror or error}") from error
+                message = f"{endpoint.url}: {reason or error.strerror or error}"
+                raise Unreachable(message, is_tls_failure=bool(reason)) from error
             connected = connection.sock
             _set_timeout(connected, self._response_timeout if seconds is None else seconds)
             monitored = nullcontext() if wait is None else self._monitored(endpoint, connected, wait)
@@ -595,7 +596,7 @@ def _read(endpoint: Endpoint, read: Callable[[], T]) -> T:
         return read()
     except (OSError, http.client.HTTPException) as error:
         if endpoint.scheme == "https" and (refused := handshake_failure(error)):
-            raise Unreachable(f"{endpoint.url}: {refused}") from error
+            raise Unreachable(f"{endpoint.url}: {refused}", is_tls_failure=True) from error
         reason = str(error) or type(error).__name__
         raise NoAnswer(f"{endpoint.url}: no answer ({reason})") from error
 

@@ -146,7 +146,7 @@ def _next_step(arguments: argparse.Namespace, config: Config) -> str:
     lines = ["this is a member of a new cluster; no running cluster has changed"]
     if not (arguments.skip_hash_check or arguments.bump_revision):  # `up --restore` has neither
         goal = "replace the local cluster with" if layout else "make a local cluster from"
-        lines.append(f"to {goal} the backup: {advice.for_restore(layout, Path(arguments.file))}")
+        lines.append(f"to {goal} the backup:{advice.for_restore(layout, Path(arguments.file))}")
     lines.append(f"to start this member, add any flags for its URLs to: {serve}")
     if layout:
         lines.append("commands in this directory then reach it only with --endpoints")
