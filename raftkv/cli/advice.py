@@ -63,7 +63,9 @@ def local_advice(error: Exception, arguments: argparse.Namespace) -> str:
             if MARKER in str(error):  # falling back to the usual port could reach another cluster
                 flags = "--endpoints URL or --data DIR" if hasattr(arguments, "is_client") else "--data DIR"
                 return f"raftkv looked for a local cluster there; name your cluster with {flags}"
-        case "Unreachable" | "NoAnswer" | "OutcomeUnknown" | "Refused" if hasattr(arguments, "endpoint"):
+        case "Unreachable" | "NoAnswer" | "OutcomeUnknown" | "Refused" | "CatchingUp" if hasattr(
+            arguments, "endpoint"
+        ):
             with suppress(RaftKvError, OSError, ValueError):  # the cluster's directory has changed meanwhile
                 return "" if exit_for(error) is Exit.FAILED else _cluster_state(error, arguments)
     return ""

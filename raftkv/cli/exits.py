@@ -30,6 +30,7 @@ _BY_NAME = {
     "KeyNotFound": Exit.NOT_FOUND,
     "LeaseNotFound": Exit.NOT_FOUND,
     "NotHealthy": Exit.NO_LEADER,
+    "CatchingUp": Exit.NO_LEADER,
     "NoLeader": Exit.NO_LEADER,
     "RequestTimedOut": Exit.NO_LEADER,
     "NoAnswer": Exit.NO_LEADER,
@@ -39,8 +40,8 @@ _BY_NAME = {
 }
 
 
-_NO_QUORUM = r"no leader|timed out|leader changed|deadline exceeded|server stopped|has not caught up"
-"""Pattern for the errors of a member that could not reach a quorum in time."""
+_NO_QUORUM = r"no leader|timed out|leader changed|deadline exceeded|server stopped"
+"""Pattern for etcd's errors of a member that could not reach a quorum in time."""
 
 
 def exit_for(error: Exception) -> Exit:

@@ -9,7 +9,16 @@ import re
 from enum import Enum
 from typing import NamedTuple
 
-from raftkv.client.errors import NoAnswer, Refused, StaleToken, Unreachable, WatchCanceled, WrongAnswer
+from raftkv.client.errors import (
+    BACKUP_NOT_CAUGHT_UP,
+    NOT_CAUGHT_UP,
+    NoAnswer,
+    Refused,
+    StaleToken,
+    Unreachable,
+    WatchCanceled,
+    WrongAnswer,
+)
 from raftkv.errors import RaftKvError
 
 SESSION_EXPIRED = "mutex: session is expired"
@@ -53,9 +62,8 @@ _TEXTS = {
         "etcdserver: no leader",
         "etcdserver: rpc not supported for learner",
         "raft proposal dropped",
-        "raftkv: this member has not caught up with a leader yet",
-        "raftkv: this member has not caught up with a leader yet, so its backup could lack writes. "
-        "If no majority can return, stop the member and run: raftkv snapshot save FILE --data-dir DIR",
+        NOT_CAUGHT_UP,
+        BACKUP_NOT_CAUGHT_UP,
     ),
     DECLINED: (
         "etcdserver: too many requests",

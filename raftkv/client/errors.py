@@ -3,6 +3,11 @@
 from raftkv.errors import RaftKvError
 
 COMPACTED = "etcdserver: mvcc: required revision has been compacted"
+NOT_CAUGHT_UP = "raftkv: this member has not caught up with a leader yet"
+BACKUP_NOT_CAUGHT_UP = (
+    f"{NOT_CAUGHT_UP}, so its backup could lack writes. "
+    "If no majority can return, stop the member and run: raftkv snapshot save FILE --data-dir DIR"
+)
 
 
 class Unreachable(RaftKvError):
@@ -70,6 +75,10 @@ class NoSpace(Refused):
     """The storage quota is exhausted: only reads, deletions and compactions are accepted."""
 
 
+class CatchingUp(Refused):
+    """The member has not caught up with a leader since its start."""
+
+
 class StaleToken(Refused):
     """The request's token was missing or out of date, and the client is able to get a new one."""
 
@@ -92,6 +101,8 @@ _BY_TEXT: dict[str, type[Refused]] = {
     "etcdserver: requested lease not found": LeaseNotFound,
     "etcdserver: key not found": KeyNotFound,
     "etcdserver: mvcc: database space exceeded": NoSpace,
+    NOT_CAUGHT_UP: CatchingUp,
+    BACKUP_NOT_CAUGHT_UP: CatchingUp,
 }
 """Keyed by text, because the lock and election services give every error the code 2."""
 

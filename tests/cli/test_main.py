@@ -12,6 +12,7 @@ from raftkv import errors
 from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.parser import build_parser
 from raftkv.client import LeaseNotFound, OutcomeUnknown, Refused
+from raftkv.client.errors import refused
 from raftkv.lab.cluster import errors as local_errors
 from tests.cli.command import SECONDS, Command, environment
 
@@ -127,7 +128,7 @@ def test_error_is_printed_as_json_when_requested(command: Command) -> None:
         (OutcomeUnknown("x"), 7),
         (Refused(400, 3, "x"), 1),
         (Refused(503, 14, "etcdserver: request timed out"), 5),
-        (Refused(503, 14, "raftkv: this member has not caught up with a leader yet"), 5),
+        (refused(503, 14, "raftkv: this member has not caught up with a leader yet"), 5),
         (LeaseNotFound(404, 5, "x"), 3),
         (local_errors.MemberDied("x"), 1),
         (PermissionError("x"), 1),

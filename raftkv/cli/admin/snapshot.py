@@ -11,6 +11,8 @@ from pathlib import Path
 from raftkv.cli.connection import connect, find_layout
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import Summary, format_size, print_result, print_stderr, print_table
+from raftkv.client import SyncClient
+from raftkv.client.errors import BACKUP_NOT_CAUGHT_UP, CatchingUp
 from raftkv.errors import ConfigError, DataDirInUse
 from raftkv.lab.cluster import LocalError, advice
 from raftkv.lab.cluster.errors import command_hint
@@ -79,7 +81,7 @@ def _convert(path: Path, wanted: str) -> None:
 def _backup_source(arguments: argparse.Namespace) -> Callable[[Callable[[bytes], object]], object]:
     """Return a function that streams a backup: of a running member, or of the one in ``--data-dir``."""
     if arguments.data_dir is None:
-        return partial(connect(arguments, slow=True).backup, etcd_format=arguments.format == "etcd")
+        return partial(_download, connect(arguments, slow=True), etcd_format=arguments.format == "etcd")
     if arguments.endpoint:
         raise ConfigError("--data-dir reads a stopped member and --endpoints a running one: give only one")
 
@@ -90,6 +92,13 @@ def _backup_source(arguments: argparse.Namespace) -> Callable[[Callable[[bytes],
             raise DataDirInUse(f"{error}. Stop the member, or back it up with --endpoints") from error
 
     return save_offline
+
+
+def _download(client: SyncClient, write: Callable[[bytes], object], *, etcd_format: bool) -> None:
+    try:
+        client.backup(write, etcd_format=etcd_format)
+    except CatchingUp as error:  # with a login, that is refused first, and without the advice
+        raise CatchingUp(error.status, error.code, BACKUP_NOT_CAUGHT_UP) from None
 
 
 def status(arguments: argparse.Namespace) -> int:

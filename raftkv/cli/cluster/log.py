@@ -18,7 +18,7 @@ from raftkv.client.responses import AUTHENTICATE
 from raftkv.errors import RaftKvError
 from raftkv.lab.cluster import Layout, LocalCluster, advice
 from raftkv.lab.cluster.quorum import explain_failure
-from raftkv.lab.cluster.raft_logs import NO_ANSWER, MemberLog, fetch_logs, leader_of
+from raftkv.lab.cluster.raft_logs import CATCHING_UP, NO_ANSWER, MemberLog, fetch_logs, leader_of
 from raftkv.lab.cluster.routing import serving_first
 from raftkv.lab.cluster.status import NOT_RUNNING, PAUSED
 
@@ -69,7 +69,7 @@ def _log_in(cluster: LocalCluster, arguments: argparse.Namespace) -> str:
 
 def _error(layout: Layout, logs: Sequence[MemberLog]) -> RaftKvError:
     for log in logs:
-        if log.problem not in (NOT_RUNNING, PAUSED, NO_ANSWER):
+        if log.problem not in (NOT_RUNNING, PAUSED, NO_ANSWER, CATCHING_UP):
             return RaftKvError(f"{log.name}: {log.problem}")
     problems = "; ".join(f"{log.name}: {log.problem}" for log in logs)
     reason = advice.for_stopped_cluster(layout) or explain_failure(layout, [log.name for log in logs])

@@ -10,7 +10,7 @@ from rich.cells import cell_len, set_cell_size
 
 from raftkv.cli.encoding import escape_controls
 from raftkv.lab.cluster.errors import command_hint
-from raftkv.lab.cluster.raft_logs import NO_ANSWER, MemberLog, leader_of
+from raftkv.lab.cluster.raft_logs import CATCHING_UP, NO_ANSWER, MemberLog, leader_of
 from raftkv.lab.cluster.status import NOT_RUNNING, PAUSED
 
 GAP = "  "
@@ -100,7 +100,7 @@ def format_logs(logs: Sequence[MemberLog], indexes: range, columns: int) -> list
 def _state(log: MemberLog) -> str:
     if not log.problem:
         return log.role
-    return log.problem if log.problem in (NOT_RUNNING, PAUSED) else NO_ANSWER
+    return log.problem if log.problem in (NOT_RUNNING, PAUSED, CATCHING_UP) else NO_ANSWER
 
 
 def _rows(logs: Sequence[MemberLog], indexes: range) -> Iterator[Row]:

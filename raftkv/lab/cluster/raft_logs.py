@@ -6,12 +6,14 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from raftkv.client import NoAnswer, SyncClient
+from raftkv.client.errors import NOT_CAUGHT_UP
 from raftkv.errors import RaftKvError
 from raftkv.lab.cluster.status import STATUS_PATH
 
 LOG_PATH = "/raftkv/v1/log"
 
 NO_ANSWER = "no answer"
+CATCHING_UP = "not caught up"
 
 MAX_COMPARED_ENTRIES = 1000
 """Uncommitted entries of a member that are fetched for comparison only. Later ones are not compared."""
@@ -105,7 +107,7 @@ def _with_entries(log: MemberLog, client: SyncClient, wanted: set[range]) -> Mem
 def _get(client: SyncClient, path: str) -> dict[str, Any]:
     answer = client.get_json(path)
     if "error" in answer:
-        raise RaftKvError(str(answer["error"]))
+        raise RaftKvError(CATCHING_UP if answer["error"] == NOT_CAUGHT_UP else str(answer["error"]))
     return answer
 
 

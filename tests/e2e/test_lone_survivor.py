@@ -1,0 +1,32 @@
+"""What the commands tell the operator of a member that has restarted without its peers."""
+
+import pytest
+
+from raftkv.cli.exits import Exit
+from tests.cli.command import Here, must
+
+pytestmark = pytest.mark.e2e
+
+
+def test_with_users_it_shows_nothing_and_the_advice_saves_its_data(tmp_path):
+    raftkv, as_root = Here(tmp_path), ("--user", "root:secret", "--command-timeout", "15s")
+    try:
+        must(raftkv, "up", "--ports", "auto", "--election-timeout", "500")
+        must(raftkv, "put", "key", "value")
+        must(raftkv, "user", "add", "root:secret")
+        must(raftkv, "auth", "enable", "--endpoints", "n1")
+        must(raftkv, "kill", "n1", "n2", "n3")
+        raftkv("restart", "n1")
+
+        log = raftkv("log", "n1")
+        assert log.returncode != Exit.OK
+        assert "value" not in log.stdout
+        backup = raftkv("snapshot", "save", "backup", *as_root)
+        assert backup.returncode == Exit.NO_LEADER
+        assert "snapshot save FILE --data-dir DIR" in backup.stderr
+
+        must(raftkv, "down")
+        must(raftkv, "snapshot", "save", "backup", "--data-dir", ".raftkv/n1/data")
+        assert raftkv.json("snapshot", "status", "backup")["totalKey"] == 1
+    finally:
+        raftkv.end()
