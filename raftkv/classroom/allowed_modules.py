@@ -1,7 +1,7 @@
-"""The modules that every answer may import, besides its exercise's package.
+"""The modules that are always there for an answer, besides its exercise's package.
 
-The grader's sandbox blocks imports, so it loads these beforehand. Others work there only if the grader
-happens to need them. docs/course/student.md repeats the list, and a test compares the two.
+The course's site keeps them in the browser's Python, and the grader's sandbox loads them beforehand. The
+sandbox loads other libraries on demand, but no other part of raftkv.
 """
 
 ALLOWED_MODULES = (

@@ -17,6 +17,7 @@ An exercise without cases (the quiz, or invariants to write) sends explicit quer
 ================  =======================================================================================
 ``package``       builds the sandbox's copy of raftkv, without the functions that the student must write
 ``sandbox``       locks down a process: no files, sockets, processes or threads; bounded memory and CPU
+``imports``       loads the libraries that a submission asks for; ``own_files`` imitates its directory
 ``worker``        the sandboxed process, which loads the submission and responds
 ``supervisor``    starts a worker, reads its responses and enforces timeouts
 ``scripts``       the sequence of scripts that both processes run
@@ -38,7 +39,5 @@ An exercise without cases (the quiz, or invariants to write) sends explicit quer
 ``review``        writes the follow-up questions and the similar answers as text
 ================  =======================================================================================
 
-The sandbox consists of operating-system resource limits, which bind any code, and an audit hook, which
-terminates the process at the first action that no exercise needs. It is not a virtual machine. If you expect
-attacks on the interpreter itself, run ``raftkv grade`` in a container.
+The sandbox is not a virtual machine. docs/course/grading.md says what it prevents on each system.
 """

@@ -8,7 +8,6 @@ import json
 import os
 import subprocess
 import sys
-import textwrap
 from collections.abc import Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -35,8 +34,6 @@ MAX_OUTPUT_CHARACTERS = 4000
 MAX_REPORT_CHARACTERS = 10_000
 """Characters of one report in a job's summary. GitHub drops a summary of more than 1 MiB."""
 
-WIDTH = 100
-
 
 class Settings(NamedTuple):
     """The subject of a kit: ``exercises``, or else the ``stages`` of the project that ``node`` starts."""
@@ -48,6 +45,7 @@ class Settings(NamedTuple):
     node: str = ""
     build: str = ""
     stages: tuple[str, ...] = ()
+    points: tuple[tuple[int, float], ...] = ()
 
 
 class Test(NamedTuple):
@@ -67,20 +65,13 @@ def _exercises(settings: Settings, submission: Path) -> tuple[list[Grade], str]:
     except ConfigError:  # nothing was handed in
         student = Student(submission.name, "", submission)
     salt = "\0".join([settings.salt, os.environ.get(SALT_VARIABLE, ""), _owner(submission)])
-    grades = grade([student], settings.exercises, salt, partial_credit=settings.partial_credit)
+    points = dict(settings.points)
+    grades = grade([student], settings.exercises, salt, points=points, partial_credit=settings.partial_credit)
     return list(grades), "\n".join(file_warnings(student, settings.exercises))
 
 
 def _exercise_test(result: Grade) -> Test:
-    """Convert an exercise's grade to a test, whose report has the explanation, a command and the example."""
-    # An example ends with Expected and Got, so the explanation need not repeat them.
-    brief = result._replace(why=result.sentence) if result.example else result
-    text, _, command = formats.explained(brief).partition(formats.TO_REPRODUCE)
-    report = textwrap.fill(text, WIDTH, break_long_words=False, break_on_hyphens=False)
-    if command:  # on a line of its own, so that it can be copied
-        report += f"\n{formats.TO_REPRODUCE}{command}"
-    if result.example:
-        report += "\n\nThe case that fails:\n" + textwrap.indent("\n".join(result.example), "  ")
+    report = formats.report(result)
     return Test(formats.name_of(result), result.is_right, result.points, result.max_points, report)
 
 

@@ -4,10 +4,10 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from html import escape
 
-from raftkv.classroom.claims import ALLOWED_IMPORTS, CLAIMS, CONTRACT, cite
+from raftkv.classroom.claims import CLAIMS, CONTRACT, cite
 from raftkv.classroom.exercise import lessons
-from raftkv.classroom.grading.judge import Grade
-from raftkv.classroom.grading.roster import Student, is_undecided
+from raftkv.classroom.grading.judge import Grade, total
+from raftkv.classroom.grading.roster import Student
 from raftkv.classroom.grading.similarity import DISCLAIMER
 from raftkv.viewer import joined
 
@@ -89,10 +89,10 @@ def projector_page(grades: Sequence[Grade]) -> str:
     rows = []
     for number in dict.fromkeys(grade.exercise for grade in grades):
         answers = [grade for grade in grades if grade.exercise == number]
-        right, total = sum(grade.is_right for grade in answers), len(answers)
+        right, count = sum(grade.is_right for grade in answers), len(answers)
         title = escape(lessons()[number].exercise.title)
-        meter = f'<meter max={total} value={right} aria-label="right answers"></meter>'
-        rows.append(f"<tr><th>{number}. {title}</th><td>{meter} {right} of {total} right</td></tr>")
+        meter = f'<meter max={count} value={right} aria-label="right answers"></meter>'
+        rows.append(f"<tr><th>{number}. {title}</th><td>{meter} {right} of {count} right</td></tr>")
     return f"""\
 <!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">
@@ -119,7 +119,8 @@ def _row(student: Student, own: Sequence[Grade], explained: Explained) -> str:
     if student.twist:
         name += f" <small>({escape(student.twist)})</small>"
     cells = "".join(_cell(grade, explained(grade)) for grade in own)
-    points = f"{sum(grade.points for grade in own)} of {sum(grade.max_points for grade in own)}"
+    earned = "?" if any(grade.is_undecided for grade in own) else total(grade.points for grade in own)
+    points = f"{earned} of {total(grade.max_points for grade in own)}"
     return f"<tr><th class=student>{name}</th>{cells}<td class=number>{points}</td></tr>"
 
 
@@ -129,7 +130,7 @@ def _cell(grade: Grade, why: str) -> str:
     if grade.is_right:
         kind, label = "right", "right"
         text = "".join(f"<p>{escape(one.text)}<p><i>{escape(one.answer)}</i>" for one in grade.questions)
-    elif is_undecided(grade.student, grade.exercise):
+    elif grade.is_undecided:
         kind, label = "undecided", "not graded"
     elif grade.rule:
         kind, label = "wrong", escape(grade.sentence or grade.rule)
@@ -162,12 +163,11 @@ def _common_failures(grades: Sequence[Grade], *, quotes_code: bool = True) -> st
     With ``quotes_code`` false, the page shows no text that a submission could have chosen. Failures of the
     code itself, such as exceptions, are then counted together.
     """
-    failures = defaultdict[tuple[int, str, bool], list[Grade]](list)
+    failures = defaultdict[tuple[int, str], list[Grade]](list)
     for grade in grades:
-        if grade.rule:
+        if grade.rule and not grade.is_undecided:
             shown = grade if quotes_code else _without_submitted_text(grade)
-            is_import = shown.sentence == ALLOWED_IMPORTS.text  # it shares its rule with forbidden calls
-            failures[shown.exercise, shown.rule, is_import].append(shown)
+            failures[shown.exercise, shown.rule].append(shown)
     most_frequent_first = sorted(failures, key=lambda key: (-len(failures[key]), key))
     return "\n".join(_failure(failures[key]) for key in most_frequent_first) or "<p>None.</p>"
 

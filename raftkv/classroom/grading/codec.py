@@ -5,32 +5,35 @@ raftkv modules that are already loaded are accepted. Decoding calls nothing but 
 """
 
 import sys
+from collections.abc import Callable
 from enum import Enum
 from functools import cache
 from typing import Any
 
 import msgpack
 
-SIMPLE = frozenset((int, str, bytes, bool, float, type(None)))
-
-TUPLE, LIST, ENUM = 0, 1, 2
-"""Type tags for the first item of an array. Any other first item is the name of a named tuple."""
-
 LENGTH_BYTES = 4
 
 MAX_MESSAGE_BYTES = 1 << 20
 """Size limit of one message. A larger one is rejected."""
 
-PACKER = msgpack.Packer()
+TUPLE = msgpack.ExtType(0, b"")
+"""The tag of a plain tuple. That of a named tuple or an enum has the type's name as its data."""
+
+
+class _Tag:
+    """The decoded first item of an array that is not a list. ``build`` makes the value from the others."""
+
+    def __init__(self, build: Callable[[list[Any]], Any]) -> None:
+        self.build = build
 
 
 def framed(value: object) -> bytes:
     """Encode a value with a length prefix.
 
-    Raises TypeError for an unsupported type, OverflowError for a huge integer, and ValueError if the message
-    is too large.
+    Raises TypeError for an unsupported type or a huge integer, and ValueError if the message is too large.
     """
-    data: bytes = PACKER.pack(_plain(value))
+    data: bytes = _PACKER.pack(value)
     if len(data) > MAX_MESSAGE_BYTES:
         raise ValueError(f"a message of {len(data)} bytes is too large")
     return len(data).to_bytes(LENGTH_BYTES, "big") + data
@@ -38,55 +41,40 @@ def framed(value: object) -> bytes:
 
 def unpack(data: bytes) -> Any:
     """Decode a message without its length prefix. Malformed input can raise any exception."""
-    return _decoded(msgpack.unpackb(data, strict_map_key=False))
+    return msgpack.unpackb(data, strict_map_key=False, list_hook=_untagged, ext_hook=_decoded_tag)
 
 
-def _plain(value: Any) -> Any:
-    """Convert a value to msgpack's types. A tuple, list or enum becomes an array that starts with a tag."""
+def _tagged(value: Any) -> list[Any]:
+    """Convert a value that msgpack does not know to an array that starts with a tag."""
     kind: Any = type(value)
-    if kind in SIMPLE:
-        return value
-    if kind is tuple or kind is list:
-        return [TUPLE if kind is tuple else LIST, *map(_plain, value)]
-    if kind is dict:
-        return {_key(key): _plain(one) for key, one in value.items()}
-    if isinstance(value, Enum):
-        return [ENUM, _name(kind), value.name]
-    if isinstance(value, tuple) and hasattr(kind, "_fields"):
-        return [_name(kind), *map(_plain, value)]
-    raise TypeError(f"a value of type {kind.__name__} cannot be sent to the grader")
+    if kind is tuple:
+        return [TUPLE, *value]
+    return [_tag(kind), *value] if isinstance(value, tuple) else [_tag(kind), value.name]
 
 
-def _key(key: Any) -> Any:
-    if type(key) not in SIMPLE:
-        raise TypeError(f"a key of type {type(key).__name__} cannot be sent to the grader")
-    return key
-
-
-def _decoded(found: Any) -> Any:
-    """Undo ``_plain``."""
-    kind = type(found)
-    if kind is dict:
-        return {key: _decoded(item) for key, item in found.items()}
-    if kind is not list:
-        return found
-    tag, *rest = found
-    if tag == TUPLE:
-        return tuple(map(_decoded, rest))
-    if tag == LIST:
-        return list(map(_decoded, rest))
-    if tag == ENUM:
-        type_name, member_name = rest[:2]
-        return _find(type_name)[member_name]
-    return _find(tag)(*map(_decoded, rest))
+_PACKER = msgpack.Packer(default=_tagged, strict_types=True)
 
 
 @cache
-def _name(kind: Any) -> str:
-    return f"{kind.__module__}:{kind.__qualname__}"
+def _tag(kind: Any) -> msgpack.ExtType:
+    if not (issubclass(kind, Enum) or (issubclass(kind, tuple) and hasattr(kind, "_fields"))):
+        raise TypeError(f"a value of type {kind.__name__} cannot be sent to the grader")
+    return msgpack.ExtType(0, f"{kind.__module__}:{kind.__qualname__}".encode())
+
+
+def _untagged(items: list[Any]) -> Any:
+    """Undo ``_tagged``."""
+    return items.pop(0).build(items) if items and type(items[0]) is _Tag else items
 
 
 @cache
+def _decoded_tag(_code: int, name: bytes) -> _Tag:
+    if not name:
+        return _Tag(tuple)
+    kind = _find(name.decode())
+    return _Tag((lambda items: kind[items[0]]) if issubclass(kind, Enum) else kind._make)
+
+
 def _find(name: str) -> Any:
     """Look up a type by name. Raises ValueError unless it is a named tuple or enum of raftkv."""
     module, _, kind = name.partition(":")

@@ -2,17 +2,24 @@
 
 import json
 import re
+import textwrap
+import unicodedata
 from collections.abc import Callable, Sequence
 from itertools import groupby
 from typing import Any
 from xml.etree import ElementTree
 
-from raftkv.classroom.claims import PURE, cite
+from raftkv.classroom.claims import cite
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.class_page import class_page, projector_page
-from raftkv.classroom.grading.judge import GRADER_PYTHON, Grade
+from raftkv.classroom.grading.judge import GRADER_PYTHON, Grade, total
 from raftkv.classroom.grading.review import printable, review
 from raftkv.classroom.grading.spreadsheet import SEPARATORS, write_csv
+
+WIDTH = 100
+
+MAX_NAME_CHARACTERS = 60
+"""Characters of a student's id in the name of their feedback file. The rest is cut off."""
 
 TO_REPRODUCE = "To reproduce it: "
 
@@ -21,31 +28,34 @@ WITHOUT_TWIST = "The answer was graded as standard Raft, without a twist."
 CLEARS_TWIST = "If you have a twist, choose it again after the following command."
 
 ON_GRADER_PYTHON = (
-    f"The grader runs {GRADER_PYTHON}. If your own Python is newer and shows no error, replace the syntax or "
-    f"the name that {GRADER_PYTHON} lacks."
+    f"The grader runs {GRADER_PYTHON}. If your own Python is newer and shows no error, replace the syntax, "
+    "the name or the library that the grader lacks."
 )
+
+NOT_GRADED = "Not graded, so your teacher has to decide:"
 
 
 def explained(grade: Grade) -> str:
     """Return the explanation of a failed exercise, or "" if it passed."""
     if grade.is_right:
         return ""
+    if grade.stopped:  # do not suggest ``learn check``, which has no sandbox
+        return f"{NOT_GRADED} {grade.stopped}"
     rule = f"{grade.rule} ({cite(grade.section)}): " if grade.rule else ""
     place = f" Look at {grade.place}." if grade.place else ""
     seed = "" if grade.seed is None else f" --seed {grade.seed}"
-    # Do not suggest rerunning code that the sandbox stopped, because "learn check" has no sandbox.
-    can_be_seen = grade.rule not in ("", PURE.name)
     lesson = lessons()[grade.exercise].twisted(grade.student.twist)
     twist, standard = "", ""
     if lesson.twist:
         twist = f" --twist {lesson.twist}"
     elif lesson.exercise.twists and grade.rule:
         twist = " --twist="  # unlike '', this empty value works in every shell
-        standard = f" {WITHOUT_TWIST} {CLEARS_TWIST}" if can_be_seen else f" {WITHOUT_TWIST}"
-    again = f" {TO_REPRODUCE}raftkv learn check {grade.exercise}{twist}{seed}" if can_be_seen else ""
+        standard = f" {WITHOUT_TWIST} {CLEARS_TWIST}"
+    again = f" {TO_REPRODUCE}raftkv learn check {grade.exercise}{twist}{seed}" if grade.rule else ""
     stage = f"Stage {grade.stage}: " if grade.stage else ""
     python = f" {ON_GRADER_PYTHON}" if grade.version_error else ""
-    return f"{stage}{rule}{grade.why}{place}{python}{standard}{again}"
+    undecided = f"{NOT_GRADED} " if grade.version_error else ""
+    return f"{undecided}{stage}{rule}{grade.why}{place}{python}{standard}{again}"
 
 
 def name_of(grade: Grade) -> str:
@@ -55,7 +65,9 @@ def name_of(grade: Grade) -> str:
 
 def gradescope(grades: Sequence[Grade], *, single: bool) -> str:
     """Return Gradescope's results.json, or for a class an object with one result per student."""
-    return _json(grades, _gradescope, single=single)
+    found = {student.id: _gradescope(own) for student, own in by_student(grades)}
+    content = next(iter(found.values())) if single else found
+    return json.dumps(content, indent=2, ensure_ascii=False) + "\n"
 
 
 def _gradescope(grades: Sequence[Grade]) -> dict[str, Any]:
@@ -63,7 +75,7 @@ def _gradescope(grades: Sequence[Grade]) -> dict[str, Any]:
         {
             "number": str(grade.exercise),
             "name": grade.title,
-            "score": grade.points,
+            **({} if grade.is_undecided else {"score": grade.points}),
             "max_score": grade.max_points,
             "status": "passed" if grade.is_right else "failed",
             "output": explained(grade),
@@ -80,38 +92,7 @@ def _gradescope(grades: Sequence[Grade]) -> dict[str, Any]:
         for grade in grades
         if grade.questions
     ]
-    return {"score": sum(grade.points for grade in grades), "visibility": "visible", "tests": tests}
-
-
-def classroom(grades: Sequence[Grade], *, single: bool) -> str:
-    """Return the input of GitHub Classroom's reporter, or for a class an object with one per student."""
-    return _json(grades, _classroom, single=single)
-
-
-def _classroom(grades: Sequence[Grade]) -> dict[str, Any]:
-    tests = [
-        {
-            "name": name_of(grade),
-            "status": "pass" if grade.is_right else "fail",
-            "message": explained(grade),
-            "score": grade.points,
-            "max_score": grade.max_points,
-        }
-        for grade in grades
-    ]
-    status = "pass" if all(grade.is_right for grade in grades) else "fail"
-    return {
-        "version": 1,
-        "status": status,
-        "max_score": sum(grade.max_points for grade in grades),
-        "tests": tests,
-    }
-
-
-def _json(grades: Sequence[Grade], form: Callable[[Sequence[Grade]], Any], *, single: bool) -> str:
-    found = {student.id: form(own) for student, own in by_student(grades)}
-    content = next(iter(found.values())) if single else found
-    return json.dumps(content, indent=2, ensure_ascii=False) + "\n"
+    return {"score": total(grade.points for grade in grades), "visibility": "visible", "tests": tests}
 
 
 def by_student(grades: Sequence[Grade]) -> list[tuple[Any, list[Grade]]]:
@@ -123,20 +104,24 @@ def junit(grades: Sequence[Grade], *, single: bool) -> str:
     """Return JUnit XML, with a test suite per student and a test case per exercise."""
     root = ElementTree.Element("testsuites", name="raftkv grade")
     for student, own in by_student(grades):
-        failures = str(sum(not grade.is_right for grade in own))
-        suite = ElementTree.SubElement(
-            root, "testsuite", name=student.id, tests=str(len(own)), failures=failures, errors="0"
-        )
+        errors = sum(grade.is_undecided for grade in own)
+        failures = sum(not grade.is_right for grade in own) - errors
+        counts = {"tests": str(len(own)), "failures": str(failures), "errors": str(errors)}
+        suite = ElementTree.SubElement(root, "testsuite", {"name": student.id, **counts})
         for grade in own:
             case = ElementTree.SubElement(suite, "testcase", classname=student.id, name=name_of(grade))
             if not grade.is_right:
-                ElementTree.SubElement(case, "failure", message=printable(explained(grade)), type=grade.rule)
+                kind = "error" if grade.is_undecided else "failure"
+                ElementTree.SubElement(case, kind, message=printable(explained(grade)), type=grade.rule)
     ElementTree.indent(root)
     return ElementTree.tostring(root, encoding="unicode", xml_declaration=True) + "\n"
 
 
 def table(grades: Sequence[Grade], *, single: bool) -> str:
-    """Return CSV with one row per student: the points for each exercise, and the total."""
+    """Return CSV with one row per student: the points for each exercise, and the total.
+
+    What is not decided is empty.
+    """
     students = by_student(grades)
     has_twists = any(student.twist for student, _ in students)
     _, first_grades = students[0]  # all students have the same exercises
@@ -145,9 +130,47 @@ def table(grades: Sequence[Grade], *, single: bool) -> str:
     rows: list[list[object]] = [[*columns, *exercises, "points"]]
     for student, own in students:
         who = {"student": student.id, "name": student.name, "twist": student.twist}
-        points = [grade.points for grade in own]
-        rows.append([*(who[column] for column in columns), *points, sum(points)])
+        points = ["" if grade.is_undecided else grade.points for grade in own]
+        final = "" if "" in points else total(grade.points for grade in own)
+        rows.append([*(who[column] for column in columns), *points, final])
     return write_csv(rows)
+
+
+def feedback(grades: Sequence[Grade]) -> dict[str, str]:
+    """Return a text for each student, by file name. It has nothing about the others, or for the teacher."""
+    texts: dict[str, str] = {}
+    taken: set[str] = set()
+    for student, own in by_student(grades):
+        # An id may have any characters, and some file systems ignore letter case and the form of accents.
+        name = re.sub(r"[^\w@ -]", "_", unicodedata.normalize("NFC", student.id))[:MAX_NAME_CHARACTERS]
+        while name.casefold() in taken:
+            name += "_"
+        taken.add(name.casefold())
+        who = f"{student.name} ({student.id})" if student.name else student.id
+        lines = [f"{who}: {_result(own)}"]
+        for grade in own:
+            lines += ["", f"{name_of(grade)}: {_result([grade])}", *report(grade).splitlines()]
+        texts[f"{name}.txt"] = "".join(f"{printable(line)}\n" for line in lines)
+    return texts
+
+
+def _result(grades: Sequence[Grade]) -> str:
+    if any(grade.is_undecided for grade in grades):
+        return "no grade yet"
+    return f"{total(one.points for one in grades)} of {total(one.max_points for one in grades)} points"
+
+
+def report(grade: Grade) -> str:
+    """Return the explanation of a failed exercise in lines, with a command and the example."""
+    # An example ends with Expected and Got, so the explanation need not repeat them.
+    brief = grade._replace(why=grade.sentence) if grade.example else grade
+    explanation, _, command = explained(brief).partition(TO_REPRODUCE)
+    text = textwrap.fill(explanation, WIDTH, break_long_words=False, break_on_hyphens=False)
+    if command:  # on a line of its own, so that it can be copied
+        text += f"\n{TO_REPRODUCE}{command}"
+    if grade.example and not grade.stopped:
+        text += "\n\nThe case that fails:\n" + textwrap.indent("\n".join(grade.example), "  ")
+    return text
 
 
 def is_table_header(line: str) -> bool:
@@ -168,7 +191,6 @@ def projector(grades: Sequence[Grade], *, single: bool) -> str:
 
 FORMATS: dict[str, Callable[..., str]] = {
     "gradescope": gradescope,
-    "classroom": classroom,
     "junit": junit,
     "csv": table,
     "html": html,
@@ -179,7 +201,6 @@ FORMATS: dict[str, Callable[..., str]] = {
 
 FILES = {
     "gradescope": "gradescope.json",
-    "classroom": "classroom.json",
     "junit": "junit.xml",
     "csv": "grades.csv",
     "html": "class.html",

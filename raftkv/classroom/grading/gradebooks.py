@@ -1,7 +1,7 @@
 """Grades as CSV files that Canvas and Moodle import, with each student's sum as one assignment's grade."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from raftkv.classroom.grading.roster import Student, has_answer, is_undecided
@@ -18,8 +18,14 @@ FEEDBACK = re.compile(r"feedback|retroalimentaci", re.I)
 NO_GRADE = ("", "-")
 """The cells that the sites export for a student who has no grade yet."""
 
-NUMBER = re.compile(r"(\d[\d.,\s]*?)(?:[.,](?P<decimals>\d+))?")
-"""Points in any locale. Canvas groups digits and has two decimals. Moodle never groups, and has 0 to 5."""
+SEPARATORS = ".,\uff0e\uff0c\u066b"
+"""Point and comma, also in full width, and the Arabic decimal separator."""
+
+NUMBER = re.compile(rf"(\d[\d{SEPARATORS}\u066c\s]*?)(?:[{SEPARATORS}](?P<decimals>\d+))?")
+"""Points in any locale and script.
+
+Canvas groups digits and has two decimals. Moodle never groups, and has 0 to 5.
+"""
 
 GRADE_COLUMN = re.compile(
     r"(?P<item>(?:.+?[:\uff1a])?(?P<name>.+?))(?:(?: \(|\uff08)(?P<display>[^()]+)[)\uff09])?"
@@ -33,13 +39,15 @@ Table = tuple[list[list[str]], dict[str, list[str | None]]]
 class Target(NamedTuple):
     """The assignment that gets the grades: its ``title``, ``exercises``, and whether to ``scale``.
 
-    ``maximum`` is the sum of the exercises' points.
+    ``maximum`` is the sum of the exercises' points. ``is_chosen`` is false if they are only those that
+    somebody has handed in.
     """
 
     title: str
     exercises: Sequence[int]
-    maximum: int
+    maximum: float
     scale: bool = False
+    is_chosen: bool = True
 
 
 class Column(NamedTuple):
@@ -78,7 +86,12 @@ class Gradebook:
             self._top, self._cells = self._moodle_gradebook(rows)
         self._leave_out(students)
 
-    def text(self, points: dict[str, int]) -> str:
+    def leave_out(self, undecided: Sequence[str]) -> list[str]:
+        """Drop the students with an answer that the grader could not decide, and return the warning."""
+        names = [student for student in undecided if self._cells.pop(student, None)]
+        return [f"left out of the import until their answers are graded: {', '.join(names)}"] if names else []
+
+    def text(self, points: Mapping[str, float]) -> str:
         """Return the file, with a row for each student who is not left out."""
         rows = []
         for student, cells in self._cells.items():
@@ -86,7 +99,7 @@ class Gradebook:
             rows.append([grade if cell is None else cell for cell in cells])
         return write_csv([*self._top, *rows])
 
-    def lowering_warnings(self, points: dict[str, int]) -> list[str]:
+    def lowering_warnings(self, points: Mapping[str, float]) -> list[str]:
         """Return a warning that names the students whose answers earn less than their grade in the roster."""
         lowered, rounding = [], self._rounding()
         for student in self._students:
@@ -98,7 +111,7 @@ class Gradebook:
         advice = "to keep a grade, delete that student's row from the import"
         return [f"the import lowers the grades of: {', '.join(lowered)}; {advice}"] if lowered else []
 
-    def _grade(self, points: int) -> float:
+    def _grade(self, points: float) -> float:
         """Return the grade that the import has for a sum of points."""
         return round(points * self._factor, 2)
 
@@ -170,6 +183,8 @@ class Gradebook:
             self._adapt_to_maximum(their_maximum)
         else:
             self._adapt_to_maximum(theirs=None)
+            if not self._target.is_chosen and len(self._target.exercises) > 1:
+                maximum = ""  # or else one student's further answer would lower everybody's percentage
             if rows[0].layout.columns:  # without a roster there are none
                 self.warnings.append(
                     f"the roster has no assignment {title!r}, so existing grades were not checked; "
@@ -194,9 +209,9 @@ class Gradebook:
     def _canvas_maximum(self, cell: str) -> float | None:
         """Return the points in a cell of Canvas' row of maximums, with a warning if they are ambiguous."""
         # Without Canvas' two decimals, as after a spreadsheet, 1,000 could be one or a thousand.
-        if not re.fullmatch(r"[1-9]\d{0,2}[.,]\d{3}", cell):
-            return _number(cell)
-        digits = re.sub("[.,]", "", cell)
+        if not re.fullmatch(rf"\d{{1,3}}[{SEPARATORS}]\d{{3}}", cell) or int(cell[0]) == 0:
+            return _maximum(cell)
+        digits = int(re.sub(r"\D", "", cell))
         self.warnings.append(f"the roster's maximum {cell} is read as {digits}; write it with two decimals")
         return float(digits)
 
@@ -206,7 +221,7 @@ class Gradebook:
         Moodle needs the identifier, the grade and its modification time, under the site's own headers.
         """
         header, columns = rows[0].layout.header, rows[0].layout.columns
-        self._adapt_to_maximum(_number(rows[0].fields.get("maximum", "")))
+        self._adapt_to_maximum(_maximum(rows[0].fields.get("maximum", "")))
         if not header:  # the numbers come from the download
             top = [["Identifier", "Full name", "Grade", "Last modified (grade)"]]
             return top, {row.id: [f"Participant {row.fields['moodle']}", row.name, None, "-"] for row in rows}
@@ -317,4 +332,11 @@ def _number(text: str) -> float | None:
     if found is None:
         return None
     whole, decimals = found.groups(default="0")
-    return float(f"{re.sub(r'[^0-9]', '', whole)}.{decimals}")
+    return float(f"{''.join(filter(str.isdecimal, whole))}.{decimals}")
+
+
+def _maximum(text: str) -> float | None:
+    """Return an assignment's maximum, or None if it is no number. Raises ConfigError for unknown numerals."""
+    if (number := _number(text)) is None and text.isnumeric():
+        raise ConfigError(f"cannot read the roster's maximum {text}; write it with the digits 0 to 9")
+    return number

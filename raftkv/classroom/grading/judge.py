@@ -1,48 +1,57 @@
 """Grades submissions. Each student gets their own hidden schedules, and each exercise is pass or fail.
 
 An implementation that is right nine times in ten still loses data, so the only partial credit, which is
-optional, is for whole stages. An exercise is worth one point per ten minutes of its estimated time.
+optional, is for whole stages. By default, an exercise is worth one point per ten minutes of its estimated
+time.
 """
 
+import gc
 import re
 import sys
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ProcessPoolExecutor
+from contextlib import contextmanager
 from functools import partial
 from hashlib import sha256
-from itertools import product
+from math import ceil
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import FrameType
 from typing import NamedTuple, TypeVar
 
 from raftkv.classroom.answer import Endless
-from raftkv.classroom.claims import CONTRACT, LOADS, NO_EXCEPTION, PURE, WRITTEN
+from raftkv.classroom.claims import CONTRACT, LOADS, NO_EXCEPTION, WRITTEN
 from raftkv.classroom.exercise import Lesson, Submission, lessons
 from raftkv.classroom.explain import plainer
 from raftkv.classroom.grading.newer_python import may_need_newer_python
 from raftkv.classroom.grading.package import write_copy
-from raftkv.classroom.grading.questions import RUN_SECONDS, Examiner, Question, mixed
-from raftkv.classroom.grading.remote import VALID_RESPONSE
-from raftkv.classroom.grading.roster import Student, read_submission
+from raftkv.classroom.grading.questions import Examiner, Question, mixed
+from raftkv.classroom.grading.remote import STOPPED
+from raftkv.classroom.grading.roster import Student, is_undecided, read_submission
 from raftkv.classroom.grading.scripts import Task, first_failure
 from raftkv.classroom.grading.similarity import Fingerprints, Similarity, similarities
-from raftkv.classroom.grading.supervisor import Sandbox
+from raftkv.classroom.grading.supervisor import Launcher, Sandbox
 from raftkv.classroom.script import Broken, Failure, Found
 from raftkv.classroom.script_check import ScriptCheck, checks_of
 from raftkv.platform import timers, usable_cores, workers
 
 JUDGE_SECONDS = 120.0
-"""CPU time in the grader after which one check fails. A correct answer needs about 1 % of it."""
+"""CPU time in the grader after which one check is stopped. A correct answer needs about 1 % of it."""
 
 MAX_SEED = 1 << 31
 
 MAX_EXAMPLE_STEPS = 20
 """Commands of a failing script above which a grade does not list them. Grading does not shrink scripts."""
 
-SEED_FACTOR = 2
-"""Grading runs this many times as many random schedules as ``raftkv learn check``."""
+MAX_IMPORTS = 100
+"""Modules that are loaded for one submission, beyond which it is stopped."""
+
+BATCH_STUDENTS = 10
+"""Answers to one exercise that share a ``Launcher``, whose start costs about as much as half an answer."""
+
+SANDBOX_ERRORS = ("FileNotFoundError", "MemoryError", "OSError", "PermissionError")
+"""Exceptions that an answer may owe to the sandbox."""
 
 PLACE = re.compile(r"(?P<file>\w+\.py)(?::(?P<line>\d{1,6}))? (?P<method>.{1,100})")
 """Matches ``file.py:12 method`` and ``file.py method``."""
@@ -65,8 +74,8 @@ class Grade(NamedTuple):
     student: Student
     exercise: int
     title: str
-    points: int
-    max_points: int
+    points: float
+    max_points: float
     rule: str = ""
     section: str = ""
     why: str = ""
@@ -80,9 +89,9 @@ class Grade(NamedTuple):
     stage: str = ""
     """The first stage that failed, in an exercise that has stages."""
     stopped: str = ""
-    """Why the sandbox stopped the answer, if that was for a forbidden action."""
+    """Why the sandbox stopped the answer, if it did."""
     version_error: str = ""
-    """The answer's error, if a newer Python than the grader's may not raise it."""
+    """The answer's error, if a newer Python than the grader's, or another library, may not raise it."""
     right_under: str = ""
     """Another twist than the student's, under which the failed answer is right. For the teacher only."""
 
@@ -90,6 +99,11 @@ class Grade(NamedTuple):
     def is_right(self) -> bool:
         """Whether the answer has all of the points."""
         return self.points == self.max_points
+
+    @property
+    def is_undecided(self) -> bool:
+        """Whether the teacher must look at the answer before it has a grade. ``points`` is not final."""
+        return bool(self.stopped or self.version_error) or is_undecided(self.student, self.exercise)
 
 
 class Outcome(NamedTuple):
@@ -106,7 +120,7 @@ def can_be_graded() -> list[int]:
 
 
 def points_of(lesson: Lesson) -> int:
-    """Return the points for a correct answer."""
+    """Return the default points for a correct answer."""
     return lesson.exercise.minutes // 10
 
 
@@ -116,54 +130,72 @@ def grade(
     salt: str,
     jobs: int = 0,
     *,
+    points: Mapping[int, float] = {},
     partial_credit: bool = False,
     try_twists: bool = False,
+    explain: bool = True,
     progress: Callable[[int], object] = lambda graded: None,
 ) -> list[Grade]:
     """Grade these exercises for all students, and return the grades ordered by student.
 
     The same salt, ids, files and versions of raftkv and Python give the same grades. ``jobs`` is the number
-    of submissions to grade concurrently; 0 means one per CPU. With ``partial_credit``, the stages before the
-    first failure count. With ``try_twists``, a failed answer is also run under the other twists, which
-    changes no points. ``progress`` is called with the number of grades so far, first when the workers have
-    started.
+    of submissions to grade concurrently; 0 means one per CPU. ``points`` replaces the default of some
+    exercises. With ``partial_credit``, the stages before the first failure count. With ``try_twists``, a
+    failed answer is also run under the other twists, which changes no points. Without ``explain``, grades
+    have no follow-up questions, and may lack their ``place``. ``progress`` is called with the number of
+    grades so far, first when the workers have started.
     """
     with TemporaryDirectory(prefix="raftkv-grade-") as directory:
         copies = Path(directory)
         for number in exercises:
             lesson = lessons()[number]
             write_copy(lesson, copies / lesson.name)
-        grade_one = partial(_grade, copies=copies, salt=salt, try_twists=try_twists)
-        pairs = list(product(students, exercises))
+        grade_batch = partial(_grade_batch, copies=copies, salt=salt, try_twists=try_twists, explain=explain)
+        jobs = jobs or usable_cores()
+        size = min(BATCH_STUDENTS, ceil(len(students) * len(exercises) / jobs)) or 1
+        starts = range(0, len(students), size)
+        batches = [(students[start : start + size], number) for start in starts for number in exercises]
         results = []
-        with ProcessPoolExecutor(jobs or usable_cores(), workers.context(may_fork=True)) as pool:
-            graded = pool.map(grade_one, [student for student, _ in pairs], [number for _, number in pairs])
+        with ProcessPoolExecutor(jobs, workers.context(may_fork=True)) as pool:
+            graded = pool.map(grade_batch, batches)
             progress(0)
-            for result in graded:
-                results.append(result)
+            for batch in graded:
+                results += batch
                 progress(len(results))
     similar = {number: _similar_answers(number, results) for number in exercises}
-    grades = []
+    grades = {}
     for own, _fingerprints in results:
-        points = own.points
-        if partial_credit and not points:
-            points = _points_before(own)
-        grades.append(own._replace(points=points, similarities=tuple(similar[own.exercise][own.student.id])))
-    return grades
+        earned = own.points or (_points_before(own) if partial_credit else 0)
+        max_points = points.get(own.exercise, own.max_points)
+        grades[own.student.id, own.exercise] = own._replace(
+            points=total([earned * max_points / own.max_points]),
+            max_points=total([max_points]),
+            similarities=tuple(similar[own.exercise][own.student.id]),
+        )
+    return [grades[student.id, number] for student in students for number in exercises]
+
+
+def total(points: Iterable[float]) -> float:
+    """Return a sum of points with at most two decimals. A whole number is an ``int``, and prints as one."""
+    rounded = round(sum(points), 2)
+    return int(rounded) if rounded == int(rounded) else rounded
 
 
 def stop_warnings(grades: Sequence[Grade]) -> list[str]:
     """Return a warning for each answer that the sandbox or the grader's Python stopped, but may be right."""
     warnings = []
     for one in grades:
-        result = _result(one)
+        result = f"{one.student.id}: {lessons()[one.exercise].name}.py is not graded, because"
         if one.stopped:
-            warnings.append(f"{result} because {one.stopped} The rest of the answer may be right.")
+            warnings.append(
+                f"{result} {one.stopped} "
+                "It may be right otherwise: remove the cause in a copy, and grade that."
+            )
         elif one.version_error:
             place = f" at {one.place}" if one.place else ""
             warnings.append(
-                f"{result} because {GRADER_PYTHON} reports an error{place}: {one.version_error} "
-                "If the student has used a newer Python, grade with that version."
+                f"{result} {GRADER_PYTHON} reports an error{place}: {one.version_error} "
+                "If the student has used a newer Python or a further library, grade with that."
             )
     return warnings
 
@@ -210,8 +242,22 @@ def _similar_answers(
     return found
 
 
+def _grade_batch(
+    batch: tuple[Sequence[Student], int], copies: Path, salt: str, *, try_twists: bool, explain: bool
+) -> list[tuple[Grade, Fingerprints]]:
+    """Grade some students' answers to one exercise."""
+    students, exercise = batch
+    name = lessons()[exercise].name
+    gc.freeze()  # this is a process of the pool; collections need not look at its modules again
+    with Launcher(copies / name, name) as launcher:
+        return [
+            _grade(student, exercise, launcher, salt, try_twists=try_twists, explain=explain)
+            for student in students
+        ]
+
+
 def _grade(
-    student: Student, exercise: int, copies: Path, salt: str, *, try_twists: bool
+    student: Student, exercise: int, launcher: Launcher, salt: str, *, try_twists: bool, explain: bool
 ) -> tuple[Grade, Fingerprints]:
     """Grade one answer. Return its fingerprints too, which are compared when the whole class is graded."""
     lesson = lessons()[exercise].twisted(student.twist)
@@ -221,7 +267,7 @@ def _grade(
         source = read_submission(student, lesson)
     except ValueError as error:
         return grade._replace(why=f"{error}."), {}
-    found, fingerprints, questions = _run_checks(lesson, student, source, copies / lesson.name, salt)
+    found, fingerprints, questions = _run_checks(lesson, student, source, launcher, salt, explain=explain)
     if found is None:
         return grade._replace(points=max_points, questions=questions), fingerprints
     failure, claim = found.failure, found.failure.claim
@@ -231,6 +277,7 @@ def _grade(
     short_script = failure.script if len(failure.script) <= MAX_EXAMPLE_STEPS else ()
     case = failure.state or short_script
     is_version_error = claim in (LOADS, NO_EXCEPTION) and may_need_newer_python(failure.detail, source)
+    is_stopped = claim == STOPPED or (claim == NO_EXCEPTION and failure.detail.startswith(SANDBOX_ERRORS))
     failed = grade._replace(
         rule=claim.name,
         section=claim.section,
@@ -240,29 +287,27 @@ def _grade(
         sentence=claim.text,
         example=(*case, *comparison),
         stage=found.stage,
-        stopped=failure.detail if claim.name == PURE.name else "",
+        stopped=failure.detail if is_stopped else "",
         version_error=failure.detail if is_version_error else "",
     )
-    if try_twists and claim not in (LOADS, WRITTEN):  # those fail under any twist
-        failed = failed._replace(
-            right_under=_other_twist(lesson, student, source, copies / lesson.name, salt)
-        )
+    if try_twists and claim not in (LOADS, WRITTEN, STOPPED):  # those fail under any twist
+        failed = failed._replace(right_under=_other_twist(lesson, student, source, launcher, salt))
     return failed, fingerprints
 
 
-def _other_twist(lesson: Lesson, student: Student, source: str, package: Path, salt: str) -> str:
+def _other_twist(lesson: Lesson, student: Student, source: str, launcher: Launcher, salt: str) -> str:
     """Return the first twist besides the lesson's own under which an answer is right, or ""."""
     standard = lessons()[lesson.number]
     for twist in standard.exercise.twists:
         if twist != lesson.twist:
-            outcome = _run_checks(standard.twisted(twist), student, source, package, salt, explain=False)
+            outcome = _run_checks(standard.twisted(twist), student, source, launcher, salt, explain=False)
             if outcome.found is None:
                 return twist
     return ""
 
 
 def _run_checks(
-    lesson: Lesson, student: Student, source: str, package: Path, salt: str, *, explain: bool = True
+    lesson: Lesson, student: Student, source: str, launcher: Launcher, salt: str, *, explain: bool = True
 ) -> Outcome:
     """Run all checks of an exercise on a submission, each in a new sandbox.
 
@@ -272,30 +317,54 @@ def _run_checks(
     # Some exercises have a grader of their own, which queries the sandbox's ``Witness`` and runs no scripts.
     if (examine := lesson.exercise.examine) is not None:
         seed = _first_seed(salt, student.id, lesson.name)
-        with Sandbox(package) as sandbox:
-            sandbox.begin(lesson.name, "Witness", Task(file, source, cases=(), seeds=()))
-            found = _guarded(lambda: examine(Submission(file, source, seed, sandbox.question)))
+        task = Task(file, source, cases=(), seeds=())
+
+        def ask(sandbox: Sandbox) -> Found | None:
+            return examine(Submission(file, source, seed, sandbox.question))
+
+        with _judged(launcher, "Witness", task, ask) as (found, sandbox, task):
             return Outcome(found, sandbox.fingerprints)
     fingerprints: Fingerprints = {}
     questions: list[list[Question]] = []
     for name, check in checks_of(lesson).items():
         first_seed = _first_seed(salt, student.id, lesson.name, name)
-        seeds = tuple(range(first_seed, first_seed + SEED_FACTOR * check.seeds))
-        task = Task(file, source, check.all_cases(), seeds)
-        with Sandbox(package) as sandbox:
-            sandbox.begin(lesson.name, name, task)
+        task = Task(file, source, check.all_cases(), tuple(range(first_seed, first_seed + check.seeds)))
+        with _judged(launcher, name, task, partial(first_failure, check, task=task)) as (
+            found,
+            sandbox,
+            task,
+        ):
             fingerprints = sandbox.fingerprints
-            found = _guarded(partial(first_failure, check, sandbox, task))
             if found is None:
                 questions.append(_follow_up_questions(lesson, check, task, sandbox) if explain else [])
                 continue
         # The first failure ends the grading.
-        place = found.failure.place or (_place_of(lesson, name, task, package, found) if explain else "")
+        place = found.failure.place or (_place_of(lesson, name, task, launcher, found) if explain else "")
         return Outcome(found._replace(failure=found.failure._replace(place=place)), fingerprints)
     return Outcome(None, fingerprints, mixed(questions))
 
 
-def _place_of(lesson: Lesson, check_name: str, task: Task, package: Path, found: Found) -> str:
+@contextmanager
+def _judged(
+    launcher: Launcher, check_name: str, task: Task, judge: Callable[[Sandbox], Found | None]
+) -> Iterator[tuple[Found | None, Sandbox, Task]]:
+    """Run ``judge`` on a sandbox, and start over whenever the submission needs another module.
+
+    Yield the failure, the last sandbox, and the task with those modules.
+    """
+    deadline = None
+    while True:
+        with Sandbox(launcher, deadline) as sandbox:
+            sandbox.begin(check_name, task)
+            found = _guarded(judge, sandbox)
+            if not sandbox.missing_module or len(task.imports) == MAX_IMPORTS:
+                yield found, sandbox, task
+                return
+        deadline = sandbox.deadline
+        task = task._replace(imports=(*task.imports, sandbox.missing_module))
+
+
+def _place_of(lesson: Lesson, check_name: str, task: Task, launcher: Launcher, found: Found) -> str:
     """Return the line that caused a failure, or else the method that it is about, or "".
 
     This needs a new sandbox, because the first does not know the verdict and has gone on to later cases.
@@ -304,9 +373,8 @@ def _place_of(lesson: Lesson, check_name: str, task: Task, package: Path, found:
         return ""
 
     def ask() -> re.Match[str] | None:
-        with Sandbox(package) as sandbox:
-            sandbox.begin(lesson.name, check_name, task._replace(cases=(), seeds=(), only_queries=True))
-            sandbox.seconds = RUN_SECONDS
+        with Sandbox(launcher) as sandbox:
+            sandbox.begin(check_name, task._replace(cases=(), seeds=(), only_queries=True))
             return PLACE.fullmatch(sandbox.question(found))
 
     place = _optional(ask)
@@ -330,7 +398,6 @@ def _blamed_method(check: ScriptCheck, found: Found) -> str:
 
 def _follow_up_questions(lesson: Lesson, check: ScriptCheck, task: Task, sandbox: Sandbox) -> list[Question]:
     """Return follow-up questions on a correct answer, or none if the sandbox misbehaves."""
-    sandbox.seconds = RUN_SECONDS
     return _optional(lambda: Examiner(lesson, check, task.seeds, sandbox.question).questions()) or []
 
 
@@ -350,20 +417,22 @@ def _first_seed(*words: str) -> int:
     return int.from_bytes(digest[:8], "big") % MAX_SEED
 
 
-def _guarded(judge: Callable[[], Found | None]) -> Found | None:
+def _guarded(judge: Callable[[Sandbox], Found | None], sandbox: Sandbox) -> Found | None:
     """Run ``judge``, and convert any exception that the sandbox's output causes into a failure."""
+
+    def give_up(frame: FrameType | None) -> None:
+        sandbox.stopped = "checking its responses takes too long"
+        raise Endless(sandbox.stopped)
+
+    found = None
     try:
-        with timers.every(JUDGE_SECONDS, _give_up, cpu=True):
-            return judge()
+        with timers.every(JUDGE_SECONDS, give_up, cpu=True):
+            found = judge(sandbox)
     except KeyboardInterrupt:
         raise
     except Broken as error:
-        return Found(Failure(error.claim, f"{error}.", error.place, ()))
+        found = Found(Failure(error.claim, f"{error}.", error.place, ()))
     except BaseException as error:  # noqa: BLE001 (untrusted input can cause any exception)
-        detail = f"its responses caused {type(error).__name__} in the grader."
-        return Found(Failure(VALID_RESPONSE, detail, place="", script=()))
-
-
-def _give_up(frame: FrameType | None) -> None:
-    """End a check whose submission has kept the grader busy for ``JUDGE_SECONDS``."""
-    raise Endless("checking the responses takes too long")
+        sandbox.stopped = sandbox.stopped or f"its responses caused {type(error).__name__} in the grader"
+    # A harness may have taken the stop for a failure of another kind.
+    return Found(Failure(STOPPED, f"{sandbox.stopped}.", place="", script=())) if sandbox.stopped else found

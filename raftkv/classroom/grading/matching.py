@@ -104,7 +104,7 @@ class RosterIndex:
         if rows := self._index.get(("download", owner.label)):
             return Match(rows, By.ID)
         # The rows with this Canvas or Moodle id. If the roster has Canvas ids, they alone decide.
-        numbered = self._index.get((owner.system, owner.id), [])
+        numbered = self._index.get((owner.system, _key(owner.id)), [])
         if owner.system == "canvas" and "canvas" in self._systems:  # user ids hold across a whole site
             problem = "" if numbered else f"the Canvas id {owner.id} is not on the roster"
             return Match(numbered, By.ID, problem)
@@ -129,7 +129,7 @@ def _entries(row: Row) -> Iterator[tuple[str, str]]:
         yield "key", _key(local_part)
     for system in ("canvas", "moodle"):
         if system in row.fields:
-            yield system, row.fields[system]
+            yield system, _key(row.fields[system])
     if "_assignsubmission_" in row.id:  # the roster lists Moodle's directories
         yield "download", row.id.partition("_assignsubmission_")[0]
     yield from (("name", form) for name in (row.name, row.id) for form in _forms(name))
@@ -137,8 +137,8 @@ def _entries(row: Row) -> Iterator[tuple[str, str]]:
 
 def _key(text: str) -> str:
     """Return an identifier without letter case, and a number without the zeros that Excel drops or adds."""
-    if number := re.fullmatch(r"0*(\d+)(?:[.,]0+)?", text):
-        return number[1]
+    if number := re.fullmatch(r"(\d+)(?:[.,]0+)?", text):
+        return "".join(str(int(digit)) for digit in number[1]).lstrip("0") or "0"  # they may be of any script
     return unicodedata.normalize("NFC", text.strip()).casefold()
 
 

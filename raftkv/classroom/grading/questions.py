@@ -28,9 +28,6 @@ MAX_RUNS = 24
 TARGET_CALLS = 30
 """Number of distinct calls after which collecting stops."""
 
-RUN_SECONDS = 3.0
-"""CPU time limit for one run in the sandbox. The longest takes about a third of a second."""
-
 KINDS = 3
 """Number of question types: explain a result, predict a result, and compare two calls."""
 

@@ -11,12 +11,15 @@ import re
 import sys
 from collections import deque
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from enum import Enum
-from functools import partial
+from functools import cache, partial
+from itertools import compress
+from operator import ne
 from random import Random
 from typing import Any, NamedTuple, Protocol
 
-from raftkv.classroom.claims import ALLOWED_IMPORTS, CONTRACT, PURE, Claim
+from raftkv.classroom.claims import CONTRACT, Claim
 from raftkv.classroom.core_stage import as_claims
 from raftkv.classroom.grading.codec import unpack
 from raftkv.classroom.script import Broken
@@ -29,9 +32,10 @@ from raftkv.raft.log import RaftLog
 from raftkv.raft.types import LogView
 from raftkv.trace import Emit, Event
 
-VALID_RESPONSE = Claim("speaks", CONTRACT, "The submission's process sends a valid response to each request.")
+STOPPED = Claim("stopped", CONTRACT, "An answer does only what the grader's sandbox allows.")
+"""The failure of an answer about which the grader cannot decide."""
 
-MALFORMED = "the response is malformed"
+MALFORMED = "it has produced a value that the grader cannot read"
 EXERCISES = "raftkv.classroom.exercises."
 
 MAX_TEXT_CHARACTERS = 400
@@ -43,6 +47,12 @@ ADDRESS = re.compile(r" at 0x[0-9a-f]+")
 MODULE_FILE = re.compile(r"(?<=') \(/[^']{1,400}\.(py|so)\)")
 """Matches the file that an ImportError names, which is in a temporary directory or the grader's Python."""
 
+MAX_KEPT_BYTES, MAX_KEPT_RESPONSES = 1000, 20_000
+"""Limits of ``_decoded``. A longer response is not kept, and too many empty it."""
+
+_decoded: dict[bytes, tuple[Any, ...]] = {}
+"""Responses by their encoding. Most of them recur, within one answer and across a class."""
+
 
 def can_be_raised(kind: type[BaseException]) -> bool:
     """Return whether a student's method may raise this type: an exercise's exception or a raftkv error."""
@@ -50,6 +60,11 @@ def can_be_raised(kind: type[BaseException]) -> bool:
 
 
 # ---------------------------------------------------------------- generic proxies
+
+
+@cache
+def _needs_handle(kind: Any) -> bool:
+    return kind.__module__.startswith(EXERCISES) and not issubclass(kind, tuple | Enum)
 
 
 class Handles:
@@ -66,7 +81,7 @@ class Handles:
 
     def register(self, argument: Any) -> int | None:
         """Register an argument and return its handle, or None if it is a plain value."""
-        if not type(argument).__module__.startswith(EXERCISES) or isinstance(argument, tuple | Enum):
+        if not _needs_handle(type(argument)):
             return None
         if id(argument) not in self._numbers:
             self._numbers[id(argument)] = len(self._objects)
@@ -80,7 +95,7 @@ class Handles:
         too.
         """
         if method.startswith("_"):
-            raise Broken(VALID_RESPONSE, MALFORMED)
+            raise Broken(STOPPED, MALFORMED)
         try:
             getattr(self._objects[number], method)(*arguments)
         except BaseException as error:
@@ -94,37 +109,45 @@ class Channel(Protocol):
     released: list[int]
     """Numbers of the remote objects whose proxies were garbage-collected."""
 
+    is_traced: bool
+    """Whether the worker looks for impure calls, as ``learn check`` does in some of its cases."""
+
     def ask(self, verb: str, number: int, *rest: Any) -> Any:
         """Run a request on object ``number``. Raises Broken for a failure or a malformed response."""
 
 
 def decode_response(data: bytes) -> tuple[Any, ...]:
     """Decode a response into a tuple of its kind and its fields. Raises Broken if it is malformed."""
+    if (known := _decoded.get(data)) is not None:
+        return known
     try:
         response = unpack(data)
     except Exception as error:
-        raise Broken(VALID_RESPONSE, MALFORMED) from error
+        raise Broken(STOPPED, MALFORMED) from error
     if type(response) is not tuple or not response:
-        raise Broken(VALID_RESPONSE, MALFORMED)
+        raise Broken(STOPPED, MALFORMED)
+    if len(data) <= MAX_KEPT_BYTES:
+        if len(_decoded) == MAX_KEPT_RESPONSES:
+            _decoded.clear()
+        with suppress(TypeError):
+            hash(response)  # only an immutable value can be shared
+            _decoded[data] = response
     return response
 
 
 def value_of(response: tuple[Any, ...]) -> Any:
     """Return the value of a response, or raise the error that it reports."""
+    if len(response) == 2 and response[0] == "ok":
+        return response[1]
     kind, *rest = response
     match kind, rest:
-        case "ok", [value]:
-            return value
         case "wrong", [str(), str(), str(), str(), str()]:
             texts = (MODULE_FILE.sub("", ADDRESS.sub("", one))[:MAX_TEXT_CHARACTERS] for one in rest)
             name, section, text, detail, place = texts
             raise Broken(Claim(name, section, text), detail.removesuffix("."), place)
         case "raised", [str(name), str(text)]:
             raise _raised(name, text)
-        case "forbidden", [str(what)]:
-            claim = ALLOWED_IMPORTS if what.startswith("import ") else PURE
-            raise Broken(claim, f"it attempted a forbidden action: {what:.100}")
-    raise Broken(VALID_RESPONSE, MALFORMED)
+    raise Broken(STOPPED, MALFORMED)
 
 
 def _raised(name: str, text: str) -> BaseException:
@@ -132,7 +155,7 @@ def _raised(name: str, text: str) -> BaseException:
     module, _, kind = name.partition(":")
     found = getattr(sys.modules.get(module), kind, None)
     if not isinstance(found, type) or not issubclass(found, BaseException) or not can_be_raised(found):
-        return Broken(VALID_RESPONSE, MALFORMED)
+        return Broken(STOPPED, MALFORMED)
     # Skip ``__init__``, whose parameters differ from type to type.
     error = found.__new__(found)
     error.args = (text,)
@@ -207,11 +230,7 @@ class StatusEncoder:
         fields[LOG_FIELD] = None  # it is sent as ``log_change``
         fields[PEERS_FIELD] = dict(status.peers)  # a copy, to compare with the next one
         fields[PEERS_FIELD + 1 :] = [(0, 0)]  # a constant election timer, which no check reads
-        different = tuple(
-            (position, new)
-            for position, (new, old) in enumerate(zip(fields, self._status, strict=True))
-            if new != old
-        )
+        different = tuple(compress(enumerate(fields), map(ne, fields, self._status)))
         self._status = fields
         return different, log_change
 
@@ -307,7 +326,7 @@ class CoreEndpoint:
     def call(self, method: str, *arguments: Any) -> CallResult:
         """Call one method of ``Consensus``, and collect the resulting events, effects and status."""
         refusal, removed = None, False
-        with as_claims():
+        try:
             try:
                 if method != "ready":  # ``_gather`` calls that one
                     getattr(self._core, method)(*arguments)
@@ -315,6 +334,9 @@ class CoreEndpoint:
                 refusal, removed = str(error), isinstance(error, MemberRemoved)
             ready = () if removed else tuple(self._gather())
             delta = self._encoder.encode(self._core.status())
+        except Exception:
+            with as_claims():  # entering it for every call would be slow
+                raise
         events = tuple(self._events)
         self._events.clear()
         return CallResult(refusal, removed, events, ready, delta)

@@ -128,13 +128,33 @@ def _without_roster(source: Path, uploads: Sequence[Upload]) -> Class:
     for owner in owners:
         if owner.name:
             by_label[owner.label].append(owner)
-    students = []
+    students, warnings = [], list(_unowned(loose))
     for label, same_student in by_label.items():
         first = same_student[0]
         row = Row(label, first.name, {first.system: first.id}) if first.system else Row(label)
-        files = [file for owner in same_student for file in owners[owner]]
+        files = _own_files({owner: owners[owner] for owner in same_student}, warnings)
         students.append(_student(row, source / first.path, files))
-    return Class(students, list(_unowned(loose)))
+    return Class(students, warnings)
+
+
+def _own_files(owners: Mapping[Owner, list[Handed]], warnings: list[str]) -> list[Handed]:
+    """Return the files of one student's directories, and add a warning for each that is left out.
+
+    A directory beside the student's own may be a classmate's. So nothing in it competes with their answers.
+    """
+    kept = []
+    for owner, files in owners.items():
+        above = [other for other in owners if len(other.parent) < len(owner.parent)]
+        outer = [
+            file for one in above if owner.parent[: len(one.parent)] == one.parent for file in owners[one]
+        ]
+        answered = {number for number, choice in choose_answers(outer).items() if not choice.is_stub}
+        for file in files:
+            if file.upload.exercise in answered:
+                warnings.append(f"{file.upload.path} is not graded: {above[0].path} has an answer of its own")
+            else:
+                kept.append(file)
+    return kept
 
 
 def _with_roster(source: Path, uploads: Sequence[Upload], rows: Sequence[Row], *, name_absent: bool) -> Class:
@@ -145,7 +165,7 @@ def _with_roster(source: Path, uploads: Sequence[Upload], rows: Sequence[Row], *
     known = {row.id: row for row in rows}
     # These are keyed by the student's id.
     doubts: dict[str, str] = {}
-    files = defaultdict[str, list[Handed]](list)
+    files = defaultdict[str, dict[Owner, list[Handed]]](dict)
     folders: dict[str, Path] = {}
     for owner, match in index.match(owners).items():
         if match.problem:
@@ -155,7 +175,7 @@ def _with_roster(source: Path, uploads: Sequence[Upload], rows: Sequence[Row], *
             }
             continue
         row = match.rows[0]
-        files[row.id] += owners[owner]
+        files[row.id][owner] = owners[owner]
         folders[row.id] = source / owner.path
         if owner.system == "canvas" and owner.id.isdigit():  # the import into Canvas needs it
             known[row.id] = row._replace(fields={"canvas": owner.id, **row.fields})
@@ -168,7 +188,10 @@ def _with_roster(source: Path, uploads: Sequence[Upload], rows: Sequence[Row], *
     absent = [row.id for row in rows if row.id not in files and row.id not in doubts]
     if absent and name_absent:
         warnings.append(f"no submission was found for: {', '.join(absent)}")
-    students = [_student(row, folders.get(row.id, source), files[row.id]) for row in known.values()]
+    students = [
+        _student(row, folders.get(row.id, source), _own_files(files[row.id], warnings))
+        for row in known.values()
+    ]
     return Class([one._replace(doubt=doubts.get(one.id, "")) for one in students], warnings)
 
 
@@ -217,7 +240,7 @@ def file_warnings(student: Student, exercises: Collection[int]) -> Iterator[str]
 
 
 def is_undecided(student: Student, exercise: int) -> bool:
-    """Return whether the teacher must resolve unclear files before the student's 0 points are final."""
+    """Return whether the teacher must resolve unclear files before the student has a grade."""
     if exercise in student.answers:
         return bool(student.answers[exercise].problem)
     return bool(student.doubt or (student.others and not student.answers))
@@ -254,10 +277,13 @@ def hand_out(students: Sequence[Student], salt: str) -> str:
     A twist is a variant of exercise 14, in which one rule of Raft is changed.
     """
     chosen = {student.id: student.twist for student in students if student.twist}
+    count = Counter(chosen.values())
+    twists = all_twists()
     # In an order that the salt shuffles, each of the others gets the twist that is rarest so far.
     for student in sorted(students, key=lambda one: sha256(f"{salt}\0{one.id}".encode()).digest()):
-        count = Counter(chosen.values())
-        chosen.setdefault(student.id, min(all_twists(), key=count.__getitem__))
+        if student.id not in chosen:
+            chosen[student.id] = min(twists, key=count.__getitem__)
+            count[chosen[student.id]] += 1
     header, columns, possible = students[0].row.layout
     if columns.keys() <= {"directory", "name", "twist"}:
         return write_csv(

@@ -15,7 +15,7 @@ fingerprint weighs less the more answers have it, because correct answers to a s
 
 import ast
 import zlib
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from itertools import chain, combinations
@@ -137,9 +137,26 @@ def similarities(lesson: Lesson, answers: Mapping[str, Fingerprints]) -> list[Si
     found: list[Similarity] = []
     for answer in written.items():
         found += _compared(answer, published, holders)
-    for answer, other_answer in combinations(unlike_solution.items(), 2):
-        found += _compared(answer, other_answer, holders)
+    students = list(unlike_solution.items())
+    for first, second in sorted(_candidates(list(unlike_solution.values()), holders)):
+        found += _compared(students[first], students[second], holders)
     return found
+
+
+def _candidates(answers: Sequence[Fingerprints], holders: Mapping[int, int]) -> set[tuple[int, int]]:
+    """Return the positions of the pairs that may reach ``MIN_SHARED_WEIGHT``, without trying every pair.
+
+    An answer's most common fingerprints do not reach it together, so such a pair shares one of the others.
+    Only few answers have each of those.
+    """
+    sharing = defaultdict[int, list[int]](list)
+    for position, prints in enumerate(answers):
+        weight = 0.0
+        for fingerprint in sorted(prints, key=lambda one: (-holders[one], one)):
+            weight += 2 / holders[fingerprint]
+            if weight > MIN_SHARED_WEIGHT - 1:  # this leaves room for rounding
+                sharing[fingerprint].append(position)
+    return {pair for positions in sharing.values() for pair in combinations(positions, 2)}
 
 
 def _without(prints: Fingerprints, others: Fingerprints) -> Fingerprints:

@@ -84,7 +84,9 @@ def by_owner(
     owners = defaultdict[Owner, list[Handed]](list)
     for top, group in groups.items():
         owner, file = _owner(top, group, parent)
-        is_unknown = not (owner.system or file or is_student(owner.name))
+        # A directory such as nils-late is a student's too, who may have put anything into it.
+        is_named = any(map(is_student, (owner.name, *re.findall(r"[^\W\d_]{2,}", owner.name))))
+        is_unknown = not (owner.system or file or is_named)
         if is_unknown and _is_class(group, is_student, depth, alone=len(groups) == 1):
             owners.update(by_owner(group, is_student, (*parent, top)))
             continue

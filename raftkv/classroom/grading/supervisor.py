@@ -1,108 +1,150 @@
 """The trusted side of the sandbox: starts the worker, reads its responses and enforces timeouts.
 
-The worker may send malformed data, too much data or nothing. In every case it is dead when the ``with`` block
-ends, and it cannot have started another process.
+The worker may send malformed data, too much data or nothing. In every case it is killed when the ``with``
+block ends, and it cannot have started another process.
 """
 
 import os
 import selectors
+import socket
 import subprocess
-from contextlib import suppress
+from contextlib import ExitStack, suppress
+from functools import cached_property
 from pathlib import Path
-from types import TracebackType
-from typing import Any
+from typing import Any, NoReturn
 
-from raftkv.classroom.claims import CONTRACT, RETURNS, Claim
+from raftkv.classroom.answer import MAX_LOAD_SECONDS
 from raftkv.classroom.grading.codec import LENGTH_BYTES, MAX_MESSAGE_BYTES, framed
-from raftkv.classroom.grading.remote import VALID_RESPONSE, Handles, decode_response, value_of
+from raftkv.classroom.grading.package import ROOT
+from raftkv.classroom.grading.remote import (
+    MALFORMED,
+    MAX_TEXT_CHARACTERS,
+    STOPPED,
+    Handles,
+    decode_response,
+    value_of,
+)
 from raftkv.classroom.grading.sandbox import MEMORY_BYTES
 from raftkv.classroom.grading.scripts import Task
 from raftkv.classroom.grading.similarity import Fingerprints
 from raftkv.classroom.script import Broken
 from raftkv.errors import ConfigError
-from raftkv.platform import python
+from raftkv.platform import clock, python
 from raftkv.platform.limits import Usage, usage
 from raftkv.platform.network import fork_safe_selector
 from raftkv.platform.processes import DETACHED
 
-RESPONSE_CPU_SECONDS = 1.0
-"""CPU time for one response, after which the submission fails.
+RESPONSE_SECONDS = MAX_LOAD_SECONDS
+"""Time that the worker may compute, or sleep, before a response. After that, the submission is stopped.
 
-A correct one takes microseconds, or milliseconds for the first.
+The worker itself fails an endless call much sooner, as ``learn check`` does.
 """
 
-PARSE_CPU_SECONDS = 10.0
-"""CPU time limit for fingerprinting the source before it runs. The longest allowed file takes 1 s."""
+START_SECONDS = 10.0
+"""The same limit for loading libraries, and for fingerprinting the source. The longest file takes 1 s."""
+
+MAX_CHECK_SECONDS = 300.0
+"""Wall-clock time for one check of a submission, after which it is stopped. A check takes about a second."""
 
 POLL_SECONDS = 0.1
 
 READ_BYTES = 1 << 16
 
-MAX_IDLE_POLLS = 10
-"""Consecutive polls that find the worker asleep, after which it counts as blocked forever."""
-
-MAX_POLLS = 600
-"""Polls after which waiting ends in any case, for systems that do not report a process's state."""
-
 MAX_TOTAL_BYTES = 64 << 20
-"""Total size of all responses, beyond which the submission fails. A check needs about a tenth of it."""
+"""Total size of all responses, beyond which the submission is stopped. A check needs about a tenth of it."""
 
-STAYS_ALIVE = Claim("stays", CONTRACT, "The submission's process stays alive until the check ends.")
+START = "import sys; from raftkv.classroom.grading.worker import main; main(*sys.argv[1:])"
+
+
+class Launcher(ExitStack):
+    """A process that loads an exercise once, and forks a fresh worker for one ``Sandbox`` at a time."""
+
+    def __init__(self, package: Path, exercise: str) -> None:
+        """``package`` holds the copy of raftkv. The process starts when it is first needed."""
+        super().__init__()
+        self._package, self._exercise = package, exercise
+
+    @cached_property
+    def control(self) -> socket.socket:
+        """The connection to ``worker.main``."""
+        ours, theirs = socket.socketpair()
+        with theirs:
+            process = subprocess.Popen(  # noqa: S603 (our own module)
+                python.command("-c", START, self._exercise, str(ROOT), first=self._package),
+                cwd=self._package,
+                env={
+                    "PYTHONHASHSEED": "0",
+                    "LC_ALL": "C.UTF-8",
+                    "HOME": str(self._package),
+                    "USER": "student",
+                },
+                stdin=theirs,
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                **DETACHED,
+            )
+        self.callback(process.wait)
+        return self.enter_context(ours)
 
 
 class Sandbox:
     """A worker process that runs one submission. Requests raise Broken when the submission fails."""
 
-    def __init__(self, package: Path) -> None:
-        """Start the worker on the copy of raftkv in ``package``."""
-        self._process = subprocess.Popen(  # noqa: S603 (our own module)
-            python.command("-c", "from raftkv.classroom.grading.worker import main; main()", first=package),
-            cwd=package,
-            env={"PYTHONHASHSEED": "0", "LC_ALL": "C.UTF-8"},
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
-            **DETACHED,
-        )
-        assert self._process.stdin is not None and self._process.stdout is not None, "both are pipes"
-        self._requests, self._responses = self._process.stdin.fileno(), self._process.stdout.fileno()
+    def __init__(self, launcher: Launcher, deadline: float | None = None) -> None:
+        """Start a worker, which is stopped at the ``clock.monotonic`` ``deadline``."""
+        self._control = launcher.control
+        their_requests, self._requests = os.pipe()
+        self._responses, their_responses = os.pipe()
+        with suppress(OSError):  # ``begin`` reports a launcher that has exited
+            socket.send_fds(self._control, [b"+"], [their_requests, their_responses])
+        os.close(their_requests)
+        os.close(their_responses)
         os.set_blocking(self._requests, False)
-        self._monitored_pid = 0  # the worker's, once it has the submission
+        self.deadline = deadline or clock.monotonic() + MAX_CHECK_SECONDS
+        self._pid = 0
         self._handles = Handles()
         self._bytes_left = MAX_TOTAL_BYTES
         self._buffer = bytearray()
-        self.seconds = PARSE_CPU_SECONDS  # the CPU time allowed for one response
+        self._seconds = START_SECONDS  # the time allowed for one response
         self.fingerprints: Fingerprints = {}
         """The submission's fingerprints, set by ``begin``."""
-        self.released: list[int] = []
-        """See ``Channel``."""
+        self.stopped = ""
+        """Why the submission was stopped, if it was."""
+        self.missing_module = ""
+        """The module for which it was stopped, if any; see ``imports``."""
+        self.released: list[int] = []  # see ``Channel`` for these two
+        self.is_traced = False
 
     def __enter__(self) -> "Sandbox":
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: object, trace: TracebackType | None) -> None:
-        self._process.kill()
-        self._process.wait()
-        for pipe in (self._process.stdin, self._process.stdout):
-            assert pipe is not None, "see __init__"
-            pipe.close()
+    def __exit__(self, *error: object) -> None:
+        with suppress(OSError):
+            self._control.send(b"-")
+        os.close(self._requests)
+        os.close(self._responses)
 
-    def begin(self, exercise: str, check: str, task: Task) -> None:
-        """Lock down the worker and send it a submission. Raises ConfigError if the lock-down fails."""
+    def begin(self, check: str, task: Task) -> None:
+        """Lock down the worker and send it a submission. Raises ConfigError if the system has no sandbox."""
+        is_locked = False
         try:
-            self._send(framed((exercise, check)))
+            self._pid = value_of(self._next_response())
+            self._send(framed((check, task.imports)))
             self._next_response()
-        except (Broken, OSError) as error:
-            raise ConfigError(
-                f"the sandbox is not available on this system, so no submission is run: {error}"
-            ) from None
-        self._monitored_pid = self._process.pid
-        self._send(framed(task))
-        try:
+            is_locked = True
+            self._send(framed(task))
             self.fingerprints = value_of(self._next_response())
-        except Broken:  # parsing the source already exceeded a limit
-            self._process.kill()
-        self.seconds = RESPONSE_CPU_SECONDS
+        except Broken as error:  # each request will raise it again
+            if not (is_locked or task.imports):
+                raise ConfigError(
+                    f"the sandbox is not available on this system, so no submission is run: {error}"
+                ) from None
+        self._seconds = RESPONSE_SECONDS
+
+    def stop(self, reason: str) -> NoReturn:
+        """Give up on the submission, without a verdict. The first reason counts."""
+        self.stopped = self.stopped or reason
+        raise Broken(STOPPED, self.stopped)
 
     def ask(self, verb: str, number: int, *rest: Any) -> Any:
         """Return the next response. The request is not sent, because the worker runs the same scripts."""
@@ -110,10 +152,9 @@ class Sandbox:
             self._handles.register(argument)
         while True:
             response = self._next_response()
-            kind, *fields = response
-            if kind != "called":
+            if response[0] != "called":
                 return value_of(response)
-            self._handles.call(*fields)  # the student's code has called a harness object first
+            self._handles.call(*response[1:])  # the student's code has called a harness object first
 
     def question(self, *words: Any) -> Any:
         """Send a query to the ``Witness``. Raises Broken if it does, or if the response is invalid."""
@@ -121,51 +162,64 @@ class Sandbox:
         return value_of(self._next_response())
 
     def _next_response(self) -> tuple[Any, ...]:
+        if self.stopped:
+            self.stop(self.stopped)
         length = int.from_bytes(self._read(LENGTH_BYTES), "big")
         self._bytes_left -= length
         if length > MAX_MESSAGE_BYTES or self._bytes_left < 0:
-            raise Broken(VALID_RESPONSE, "it sends too much data")
-        return decode_response(self._read(length))
+            self.stop("it sends too much data")
+        data = self._read(length)
+        try:
+            response = decode_response(data)
+        except Broken:
+            self.stop(MALFORMED)
+        match response:
+            case "stopped", str(reason):
+                self.stop(reason[:MAX_TEXT_CHARACTERS])
+            case "import", str(module):
+                self.missing_module = module[:MAX_TEXT_CHARACTERS]
+                self.stop(f"it imports too many modules, the last of which is {self.missing_module}")
+        return response
 
     def _send(self, data: bytes) -> None:
         with suppress(BrokenPipeError):  # the worker exited; its last response may say why
             while data:
-                _wait(self._requests, selectors.EVENT_WRITE, self._monitored_pid, self.seconds)
+                self._wait(self._requests, selectors.EVENT_WRITE)
                 data = data[os.write(self._requests, data) :]
 
     def _read(self, length: int) -> bytes:
         while len(self._buffer) < length:
-            _wait(self._responses, selectors.EVENT_READ, self._monitored_pid, self.seconds)
+            self._wait(self._responses, selectors.EVENT_READ)
             part = os.read(self._responses, READ_BYTES)
             if not part:
-                raise Broken(STAYS_ALIVE, "the submission's process exited")
+                self.stop("its process has exited")
             self._buffer += part
         data = bytes(self._buffer[:length])
         del self._buffer[:length]
         return data
 
+    def _wait(self, pipe: int, event: int) -> None:
+        """Wait until a pipe is ready. Raises Broken if the worker exceeds a limit or is blocked.
 
-def _wait(pipe: int, event: int, process: int, seconds: float) -> None:
-    """Wait until a pipe is ready. Raises Broken if the worker exceeds a limit or is blocked.
-
-    The limits use the worker's CPU time and state, because wall-clock time depends on the machine's load.
-    ``process`` is 0 until the submission has been sent.
-    """
-    unknown = Usage(cpu_seconds=0, virtual_bytes=0, resident_bytes=0, is_asleep=False)
-    samples: list[Usage] = []
-    selector = fork_safe_selector()
-    selector.register(pipe, event)
-    while not selector.select(POLL_SECONDS):
-        sample = usage(process) if process else None
-        samples.append(sample or unknown)
-        if samples[-1].resident_bytes > MEMORY_BYTES:  # the system did not enforce the limit
-            raise Broken(STAYS_ALIVE, "the submission's process used too much memory")
-        if samples[-1].cpu_seconds - samples[0].cpu_seconds > seconds:
-            raise Broken(RETURNS, "a call did not return")
-        if len(samples) >= MAX_IDLE_POLLS and _is_blocked(samples[-MAX_IDLE_POLLS:]):
-            raise Broken(RETURNS, "a call is blocked forever")
-        if len(samples) > MAX_POLLS:
-            raise Broken(RETURNS, "the submission's process did not respond")
+        Only the deadline uses wall-clock time, because that depends on the machine's load.
+        """
+        unknown = Usage(cpu_seconds=0, virtual_bytes=0, resident_bytes=0, is_asleep=False)
+        idle_polls = round(self._seconds / POLL_SECONDS)
+        samples: list[Usage] = []
+        selector = fork_safe_selector()
+        selector.register(pipe, event)
+        while clock.monotonic() < self.deadline:
+            if selector.select(POLL_SECONDS):
+                return
+            sample = usage(self._pid) if self._pid else None
+            samples.append(sample or unknown)
+            if samples[-1].resident_bytes > MEMORY_BYTES:  # the system did not enforce the limit
+                self.stop("it uses too much memory")
+            if samples[-1].cpu_seconds - samples[0].cpu_seconds > self._seconds:
+                self.stop(f"it computes for more than {self._seconds:g} s without a result")
+            if len(samples) >= idle_polls and _is_blocked(samples[-idle_polls:]):
+                self.stop(f"it is blocked for more than {self._seconds:g} s")
+        self.stop(f"its check takes more than {MAX_CHECK_SECONDS:g} s")
 
 
 def _is_blocked(samples: list[Usage]) -> bool:

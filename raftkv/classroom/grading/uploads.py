@@ -15,10 +15,9 @@ from pathlib import Path
 from typing import IO, NamedTuple
 from zipfile import ZIP_DEFLATED, ZIP_STORED, BadZipFile, ZipFile, ZipInfo, is_zipfile
 
-from raftkv.classroom.answer import decode_source
 from raftkv.classroom.exercise import lessons
 from raftkv.errors import ConfigError
-from raftkv.text.files import decode
+from raftkv.text.files import decode, decode_python
 
 MAX_CHARACTERS = 100_000
 """A longer answer is not graded. A whole core has half as many."""
@@ -174,7 +173,7 @@ def _file(parts: Parts, open_file: Callable[[], IO[bytes]]) -> Upload:
     if len(data) > MAX_BYTES:
         return upload._replace(problem=TOO_LONG)
     try:
-        source = decode_source(data)
+        source = decode_python(data)
     except ValueError as error:
         return upload._replace(problem=str(error))
     if len(source) > MAX_CHARACTERS:

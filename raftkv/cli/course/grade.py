@@ -10,7 +10,7 @@ from itertools import count
 from pathlib import Path
 
 from raftkv.classroom.exercise import lessons
-from raftkv.classroom.grading.formats import FILES, FORMATS, by_student, html, is_table_header
+from raftkv.classroom.grading.formats import FILES, FORMATS, by_student, feedback, html, is_table_header
 from raftkv.classroom.grading.gradebooks import SYSTEMS, Gradebook, Target
 from raftkv.classroom.grading.judge import (
     Grade,
@@ -18,6 +18,7 @@ from raftkv.classroom.grading.judge import (
     grade,
     points_of,
     stop_warnings,
+    total,
     twist_warnings,
 )
 from raftkv.classroom.grading.review import printable
@@ -28,6 +29,8 @@ from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
 from raftkv.platform import require_unix
 from raftkv.text.files import LineReader, TextError
+
+FEEDBACK_DIRECTORY = "feedback"
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -42,8 +45,7 @@ def run(arguments: argparse.Namespace) -> int:
         print(hand_out(find_students(source, roster), arguments.salt), end="")
         return Exit.OK
     require_unix("the sandbox of grade")
-    if arguments.scale and arguments.out not in SYSTEMS:
-        raise ConfigError("--scale needs --out canvas or --out moodle")
+    _check_scale(arguments)
     is_import = arguments.out in SYSTEMS  # an import names the absent students itself, with what they get
     students, unmatched, single = read_class(
         source, roster, single=arguments.single, name_absent=not is_import
@@ -54,34 +56,53 @@ def run(arguments: argparse.Namespace) -> int:
     if not exercises:
         names = " ".join(f"{lessons()[number].name}.py" for number in can_be_graded())
         raise ConfigError(f"no submission has a file that can be graded; expected one of: {names}")
-    maximum = sum(points_of(lessons()[number]) for number in exercises)
+    points = _points(arguments, exercises)
+    maximum = total(points.get(number) or points_of(lessons()[number]) for number in exercises)
     gradebook, note = None, ""
-    if not arguments.exercise and (len(exercises) > 1 or arguments.scale):
+    if not arguments.exercise and len(exercises) > 1:
         note = _what_counts(exercises, maximum)
         print_stderr(note)
     if is_import:
-        target = Target(arguments.assignment, exercises, maximum, arguments.scale)
+        target = Target(arguments.assignment, exercises, maximum, arguments.scale, bool(arguments.exercise))
         gradebook = Gradebook(arguments.out, students, target)
         warnings += _warn(gradebook.warnings)
     grades = _grade_with_progress(students, exercises, arguments)
     warnings += _warn([*stop_warnings(grades), *twist_warnings(grades)])
     texts = {name: write(grades, single=single) for name, write in FORMATS.items()}
     if gradebook is not None:
-        sums = {student.id: sum(one.points for one in own) for student, own in by_student(grades)}
+        sums = {student.id: total(one.points for one in own) for student, own in by_student(grades)}
+        warnings += _warn(gradebook.leave_out([one.student.id for one in grades if one.is_undecided]))
         warnings += _warn(gradebook.lowering_warnings(sums))
         texts[arguments.out] = gradebook.text(sums)
     texts["html"] = html(grades, single=single, warnings=warnings, note=note)
     if arguments.into:
-        _write_all(Path(arguments.into), texts)
+        _write_all(Path(arguments.into), texts, feedback(grades))
     print(texts[arguments.out], end="")
     return Exit.OK
 
 
-def _what_counts(exercises: list[int], maximum: int) -> str:
+def _check_scale(arguments: argparse.Namespace) -> None:
+    if arguments.scale and arguments.out not in SYSTEMS:
+        raise ConfigError("--scale needs --out canvas or --out moodle")
+    if arguments.scale and not arguments.exercise:
+        raise ConfigError(
+            "--scale needs --exercise with the exercises that are due; otherwise one student's answer to "
+            "another exercise would lower everybody's grade"
+        )
+
+
+def _points(arguments: argparse.Namespace, exercises: list[int]) -> dict[int, float]:
+    """Return the points that ``--points`` gives. Raises ConfigError for an exercise that is not due."""
+    points = dict(arguments.points)
+    if others := sorted(points.keys() - set(exercises)):
+        raise ConfigError(f"--points names exercise {others[0]}, which is not graded; add it to --exercise")
+    return points
+
+
+def _what_counts(exercises: list[int], maximum: float) -> str:
     """Name the exercises that are graded without ``--exercise``. The files cannot tell which ones are due."""
-    noun = "exercises" if len(exercises) > 1 else "exercise"
     return (
-        f"Everything that was handed in counts: {noun} {', '.join(map(str, exercises))}, "
+        f"Everything that was handed in counts: exercises {', '.join(map(str, exercises))}, "
         f"with {maximum} points in total. To grade only what is due, pass --exercise."
     )
 
@@ -99,8 +120,10 @@ def _grade_with_progress(
             students,
             exercises,
             arguments.salt,
+            points=dict(arguments.points),
             partial_credit=arguments.partial,
             try_twists=True,
+            explain=bool(arguments.into) or arguments.out not in ("csv", *SYSTEMS),
             progress=show,
         )
 
@@ -130,14 +153,16 @@ def _write_kit(directory: Path, arguments: argparse.Namespace) -> int:
         )
     for stages in arguments.stage:
         parse_stages(stages)
+    exercises = _exercises(arguments.exercise, [])
     settings = Settings(
         arguments.kit,
-        tuple(_exercises(arguments.exercise, [])),
+        tuple(exercises),
         arguments.salt,
         arguments.partial,
         arguments.project or "",
         arguments.build,
         tuple(arguments.stage or [f"1-{len(STAGES)}"]),
+        tuple(_points(arguments, exercises).items()),
     )
     for file in write_kit(settings, directory):
         print(f"wrote {file}")
@@ -172,10 +197,12 @@ def _check_roster_is_kept(arguments: argparse.Namespace) -> None:
                 )
 
 
-def _write_all(directory: Path, texts: Mapping[str, str]) -> None:
-    """Write the result into a directory: in the chosen format, and in all that need no special roster."""
+def _write_all(directory: Path, texts: Mapping[str, str], feedback_files: Mapping[str, str]) -> None:
+    """Write the chosen format, all that need no special roster, and the feedback into a directory."""
     try:
-        directory.mkdir(parents=True, exist_ok=True)
+        (directory / FEEDBACK_DIRECTORY).mkdir(parents=True, exist_ok=True)
+        for name, text in feedback_files.items():
+            (directory / FEEDBACK_DIRECTORY / name).write_text(text, encoding="utf-8")
         for name, text in texts.items():
             file = _result_file(directory, name)
             if name == "csv" and _is_foreign_table(file) and not _move_aside(file):

@@ -17,6 +17,7 @@ from raftkv.classroom.isolate import verdict, verdict_and_warnings
 from raftkv.classroom.report import report
 from raftkv.classroom.script_check import all_passed, checks_of
 from raftkv.classroom.workspace import Workspace
+from raftkv.cli.course.parser import exercise_numbers
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_stderr, print_table, print_verdict
 from raftkv.cli.progress import StatusLine
@@ -40,6 +41,8 @@ def run(action: str, arguments: argparse.Namespace) -> int:
         return _list(desk)
     if action == "report":
         return _report(desk)
+    if action == "start":
+        return _start(desk, arguments)
     if action == "why":
         return _why(arguments.rule)
     if action == "show" and (arguments.number is None) == (arguments.scenario is None):
@@ -50,7 +53,7 @@ def run(action: str, arguments: argparse.Namespace) -> int:
     if (twist := getattr(arguments, "twist", None)) is not None:
         _set_twist(desk, lesson, twist)
     lesson = desk.with_twist(lesson)
-    actions = {"start": _start, "check": _check, "hint": _hint, "reset": _reset, "solution": _solution}
+    actions = {"check": _check, "hint": _hint, "reset": _reset, "solution": _solution}
     actions |= {"show": _show, "step": _step, "pdb": _pdb}
     return actions[action](desk, lesson, arguments)
 
@@ -85,11 +88,33 @@ def _report(desk: Workspace) -> int:
     return Exit.OK
 
 
-def _start(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
-    file = desk.start(lesson)
-    print(lesson.text)
-    print(f"Fill in {file}, then: {command_hint(f'learn check {lesson.number}')}")
+def _start(desk: Workspace, arguments: argparse.Namespace) -> int:
+    """Start exercises. Of several, those with a file keep it, and those with twists take ``--twist``."""
+    chosen = list(
+        dict.fromkeys(desk.lesson_named(one) for word in arguments.number for one in _expanded(word))
+    )
+    if arguments.twist is not None:
+        for lesson in [one for one in chosen if one.exercise.twists] or chosen:
+            _set_twist(desk, lesson, arguments.twist)
+    next_steps = []
+    for lesson in map(desk.with_twist, chosen):
+        file = desk.file(lesson)
+        is_begun = len(chosen) > 1 and file.exists()
+        if not is_begun:
+            desk.start(lesson)
+        print(lesson.text)
+        action = "Go on with your" if is_begun else "Fill in"
+        next_steps.append(f"{action} {file}, then: {command_hint(f'learn check {lesson.number}')}")
+    print("\n".join(next_steps))
     return Exit.OK
+
+
+def _expanded(word: str) -> list[str]:
+    """Return the numbers in a list such as ``0-2,14``, or else the word, which may name a file."""
+    try:
+        return [str(number) for number in exercise_numbers(word.strip(","))]
+    except argparse.ArgumentTypeError:
+        return [word]
 
 
 def _check(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:

@@ -20,7 +20,7 @@ def add_subcommands(subparsers: Any) -> None:
     _add_grade(subparsers)
 
 
-def _exercise_numbers(text: str) -> list[int]:
+def exercise_numbers(text: str) -> list[int]:
     """Parse a value of ``--exercise``, such as ``2``, ``0-6`` or ``7,8,13``. This is an argument type."""
     error = argparse.ArgumentTypeError(f"{text!r}: give exercise numbers, such as 2, 0-6 or 7,8,13")
     numbers: list[int] = []
@@ -36,6 +36,18 @@ def _exercise_numbers(text: str) -> list[int]:
     return numbers
 
 
+def _points(text: str) -> list[tuple[int, float]]:
+    """Parse a value of ``--points``, such as ``14=20`` or ``4,5=2.5,14=20``. This is an argument type."""
+    part = r"([^=]+)=\s*(\d{1,5}(?:\.\d\d?)?)\s*(?:,|$)"
+    pairs = re.findall(part, text)
+    if not re.fullmatch(f"(?:{part})+", text) or not all(float(points) for _, points in pairs):
+        raise argparse.ArgumentTypeError(
+            f"{text!r}: give exercises and their points, as in 14=20 or 0-6=2.5,14=20; "
+            "points are above 0, and have at most two decimals"
+        )
+    return [(number, float(points)) for numbers, points in pairs for number in exercise_numbers(numbers)]
+
+
 def _add_learn(subparsers: Any) -> None:
     text = "implement Raft yourself, one rule at a time, in files in the current directory"
     parser = subcommand(subparsers, "learn", text, _learn("list"))
@@ -46,7 +58,8 @@ def _add_learn(subparsers: Any) -> None:
     subcommand(learn, "list", "list the exercises and your progress", _learn("list"))
     subcommand(learn, "report", "write your progress to learn-report.md", _learn("report"))
     text = "print an exercise and create the file to fill in"
-    subcommand(learn, "start", text, _learn("start"), _NUMBER, _TWIST)
+    add = subcommand(learn, "start", text, _learn("start"), _TWIST).add_argument
+    add("number", nargs="+", metavar="N", help="exercise numbers, as in 2, 0-6 or 4,5,14, or a file's name")
 
     text = "check your answer, and explain any failure"
     add = subcommand(learn, "check", text, _learn("check"), _NUMBER, _TWIST).add_argument
@@ -96,7 +109,7 @@ def _add_site(learn: Any) -> None:
     add = subcommand(learn, "site", text, LazyHandler("course.site.run")).add_argument
     add("directory", metavar="DIR", help="where to write it; the first build needs npm and a network")
     text = "offer only these exercises, as in 2, 0-6 or 7,8,13; may be repeated (default: all)"
-    add("--exercise", type=_exercise_numbers, action="extend", default=[], metavar="N", help=text)
+    add("--exercise", type=exercise_numbers, action="extend", default=[], metavar="N", help=text)
     text = "use the chapters in this directory; if it does not exist, copy raftkv's there first, to edit them"
     add("--chapters", metavar="DIR", help=text)
     add("--solutions", action="store_true", help="let students see the reference solutions")
@@ -146,19 +159,20 @@ def _add_grade(subparsers: Any) -> None:
         metavar="SECRET",
         help="a secret of yours that selects the hidden test schedules",
     )
-    formats = ("gradescope", "classroom", "junit", "csv", "html", "projector", "review", "canvas", "moodle")
+    formats = ("gradescope", "junit", "csv", "html", "projector", "review", "canvas", "moodle")
     add("--out", choices=formats, default="csv", help="output format (default: csv)")
     text = "the gradebook column that --out canvas and --out moodle fill (default: raftkv)"
     add("--assignment", default="raftkv", metavar="TITLE", help=text)
     add(
         "--scale",
         action="store_true",
-        help="scale the points to the assignment's maximum in Canvas or Moodle",
+        help="scale the points to the assignment's maximum in Canvas or Moodle; needs --exercise",
     )
     add(
         "--into",
         metavar="DIR",
-        help="also write each format to this directory; canvas or moodle only if --out names it",
+        help="also write each format, and a feedback file for each student, to this directory; "
+        "canvas or moodle only if --out names it",
     )
     add(
         "--partial",
@@ -178,4 +192,9 @@ def _add_grade(subparsers: Any) -> None:
         "grade only these exercises, as in 2, 0-6 or 7,8,13; may be repeated "
         "(default: each one that any student has submitted)"
     )
-    add("--exercise", type=_exercise_numbers, action="extend", default=[], metavar="N", help=text)
+    add("--exercise", type=exercise_numbers, action="extend", default=[], metavar="N", help=text)
+    text = (
+        "the points of exercises, as in 14=20 or 0-6=2.5,14=20; may be repeated "
+        "(default: one for each ten minutes that `learn list` estimates)"
+    )
+    add("--points", type=_points, action="extend", default=[], metavar="N=POINTS", help=text)

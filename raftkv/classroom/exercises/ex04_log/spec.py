@@ -63,7 +63,25 @@ def _passing_requests(length: int) -> Iterator[tuple[Log, AppendEntries, int]]:
             yield log, request, shared
 
 
-def merges() -> Iterator[State]:
+def merges() -> list[State]:
+    """Return the states for ``merge_entries``.
+
+    Those in which a later term must go come last, so that only an answer which handles all other conflicts is
+    blamed for that rule.
+    """
+    return sorted(_merges(), key=_replaces_later_term)
+
+
+def _replaces_later_term(state: State) -> bool:
+    held = [
+        (state.log[one.index - 1], one.term)
+        for one in state.arguments["entries"]
+        if one.index <= len(state.log)
+    ]
+    return next((own > leaders for own, leaders in held if own != leaders), False)
+
+
+def _merges() -> Iterator[State]:
     """Yield every request that passes the consistency check, with the lowest and highest commitIndex.
 
     A log is the tuple of its entries' terms. ``shared`` is how many entries the follower shares with the
