@@ -5,6 +5,7 @@ import os
 HARMLESS_EVENTS = frozenset(
     (
         "array.__new__",
+        "builtins.breakpoint",  # a check makes it fail
         "builtins.id",
         "builtins.input",
         "builtins.input/result",
@@ -15,6 +16,7 @@ HARMLESS_EVENTS = frozenset(
         "object.__getattr__",
         "os.putenv",
         "os.unsetenv",
+        "pdb.Pdb",  # doctest makes one
         "pickle.find_class",
         "sys._getframe",
         "sys._getframemodulename",  # named tuples use it from Python 3.12 on
@@ -30,6 +32,9 @@ SETTABLE = frozenset(
     ("__bases__", "__class__", "__defaults__", "__doc__", "__module__", "__name__", "__qualname__")
 )
 """Attributes that Python sets for dataclasses, named tuples and annotations, and reports to audit hooks."""
+
+REMOVED = "withheld"
+"""The text of the NotImplementedError from a function whose body the sandbox's copy of raftkv lacks."""
 
 
 def is_own_file(path: object) -> bool:

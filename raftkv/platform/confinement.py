@@ -1,6 +1,6 @@
 """Linux's boundaries for untrusted code: Landlock and seccomp.
 
-Each binds the calling thread permanently, and needs no privileges. Where one is missing, its function does
+Each binds this process permanently, and needs no privileges. Where one is missing, its function does
 nothing.
 """
 
@@ -18,7 +18,7 @@ if sys.platform == "linux":
 
         _libc = ctypes.CDLL(None)
 
-PR_SET_SECCOMP, PR_SET_NO_NEW_PRIVS, SECCOMP_MODE_FILTER = 22, 38, 2
+PR_SET_NO_NEW_PRIVS = 38
 
 LANDLOCK_CREATE_RULESET, LANDLOCK_RESTRICT_SELF, LANDLOCK_CREATE_RULESET_VERSION = 444, 446, 1
 
@@ -28,6 +28,11 @@ LANDLOCK_RIGHTS = {1: 13, 2: 14, 3: 15}
 """The number of rights to files that each version of Landlock has. The last is that to truncate."""
 
 BPF_LOAD, BPF_JUMP_IF_EQUAL, BPF_RETURN = 0x20, 0x15, 0x06
+
+SECCOMP = 317, 277
+"""The number of that system call on the ``ARCHITECTURES``."""
+
+SECCOMP_SET_MODE_FILTER, SECCOMP_ALL_THREADS = 1, 1
 
 SECCOMP_ALLOW, SECCOMP_ERRNO = 0x7FFF0000, 0x00050000
 
@@ -101,7 +106,9 @@ def restrict_system_calls() -> None:
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *one) for one in program))
     header = ctypes.create_string_buffer(struct.pack("HP", len(program), ctypes.addressof(code)))
     _call(_libc.prctl, PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
-    _call(_libc.prctl, PR_SET_SECCOMP, SECCOMP_MODE_FILTER, ctypes.addressof(header), 0, 0)
+    _call(
+        _libc.syscall, SECCOMP[column], SECCOMP_SET_MODE_FILTER, SECCOMP_ALL_THREADS, ctypes.addressof(header)
+    )
 
 
 def _call(function: Any, *arguments: int) -> int:

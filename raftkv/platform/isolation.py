@@ -17,7 +17,8 @@ import sys
 import threading
 import time
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
 from typing import IO, Any, NoReturn, TypeVar
@@ -182,3 +183,19 @@ def _restart_kill_timer(dump: IO[bytes]) -> None:
         signal.setitimer(signal.ITIMER_PROF, STUCK_SECONDS)
     else:
         faulthandler.dump_traceback_later(STUCK_WALL_SECONDS, exit=True, file=dump)
+
+
+@contextmanager
+def forked(work: Callable[[], object]) -> Iterator[None]:
+    """Run ``work`` in a fork of this process, which is killed at the end of the block. Unix only."""
+    if (child := os.fork()) == 0:
+        exit_process = os._exit  # ``work`` may replace it
+        try:
+            work()
+        finally:
+            exit_process(1)
+    try:
+        yield
+    finally:
+        os.kill(child, signal.SIGKILL)
+        os.waitpid(child, 0)

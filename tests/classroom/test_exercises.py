@@ -13,7 +13,7 @@ from raftkv.classroom.card import Card, text
 from raftkv.classroom.claims import NO_EXCEPTION, PURE, RETURNS, RIGHT_TYPE
 from raftkv.classroom.exercise import Effort, lessons
 from raftkv.classroom.exercises.ex07_crash.small_log import record
-from raftkv.classroom.sandbox_warnings import SandboxWarnings
+from raftkv.classroom.sandbox_warnings import load_with_warnings
 from raftkv.classroom.spec import State, methods
 from raftkv.errors import ChangeRefused
 from raftkv.lab.rafttest.script import perform
@@ -31,11 +31,10 @@ def answers(kind: str) -> list[object]:
 
 def assert_right_without_a_warning(number: int, file: Path, long: bool) -> None:
     lesson = lessons()[number]
-    with SandboxWarnings(file, lesson) as warnings:
-        answer = warnings.load()
-        card = answer if isinstance(answer, Card) else lesson.exercise.check(answer, Effort(long=long))
+    answer, warnings = load_with_warnings(file)
+    card = answer if isinstance(answer, Card) else lesson.exercise.check(answer, Effort(long=long))
     assert card is None, text(card)
-    assert warnings.texts() == []
+    assert warnings == []
 
 
 @pytest.mark.parametrize("number", sorted(lessons()))

@@ -32,7 +32,7 @@ from raftkv.classroom.grading.roster import Student, is_undecided, read_submissi
 from raftkv.classroom.grading.scripts import Task, first_failure
 from raftkv.classroom.grading.similarity import Fingerprints, Similarity, similarities
 from raftkv.classroom.grading.supervisor import Launcher, Sandbox
-from raftkv.classroom.script import Broken, Failure, Found
+from raftkv.classroom.script import WITHHELD, Broken, Failure, Found
 from raftkv.classroom.script_check import ScriptCheck, checks_of
 from raftkv.platform import timers, usable_cores, workers
 
@@ -277,7 +277,8 @@ def _grade(
     short_script = failure.script if len(failure.script) <= MAX_EXAMPLE_STEPS else ()
     case = failure.state or short_script
     is_version_error = claim in (LOADS, NO_EXCEPTION) and may_need_newer_python(failure.detail, source)
-    is_stopped = claim == STOPPED or (claim == NO_EXCEPTION and failure.detail.startswith(SANDBOX_ERRORS))
+    is_sandbox_error = claim == NO_EXCEPTION and failure.detail.startswith(SANDBOX_ERRORS)
+    is_stopped = claim == STOPPED or is_sandbox_error or failure.detail == WITHHELD
     failed = grade._replace(
         rule=claim.name,
         section=claim.section,

@@ -12,9 +12,9 @@ import linecache
 import os
 import random
 import re
-import subprocess
 import sys
 from collections.abc import Callable, Iterable
+from importlib import import_module
 from types import BuiltinFunctionType, ModuleType
 from typing import Any, NoReturn
 
@@ -38,8 +38,14 @@ HARMLESS = frozenset(
 )
 """The C functions of ``os`` that are not replaced."""
 
-UNAUDITED = {"_imp": ("create_builtin", "create_dynamic"), "_posixsubprocess": ("fork_exec",)}
-"""Functions outside ``os`` that raise no audit event. Those of ``_imp`` would recreate a whole module."""
+UNAUDITED = {
+    "_imp": ("create_builtin", "create_dynamic"),
+    "_posixsubprocess": ("fork_exec",),
+    "_thread": ("start_new", "start_new_thread"),
+    "subprocess": ("_fork_exec",),
+    "threading": ("_start_new_thread",),
+}
+"""Functions outside ``os`` that may raise no audit event. Those of ``_imp`` would recreate a whole module."""
 
 ANSWER_NAME = re.compile(r"ex\d\d_\w+\.py")
 
@@ -52,6 +58,7 @@ Stop = Callable[[str], NoReturn]
 
 def lock(stop: Stop) -> None:
     """Lock down this process permanently. ``stop`` gets each forbidden action and must exit."""
+    modules = {name: import_module(name) for name in UNAUDITED}
     limits.give_up_root()
     confinement.restrict_files(may_read=False)
     limits.confine(MAX_CPU_SECONDS, MEMORY_BYTES)
@@ -64,8 +71,7 @@ def lock(stop: Stop) -> None:
         functions = [name for name, one in vars(module).items() if isinstance(one, BuiltinFunctionType)]
         _disarm(module, [name for name in functions if not name.startswith("_path_")], stop)
     for name, unaudited in UNAUDITED.items():
-        _disarm(sys.modules[name], unaudited, stop)
-    _disarm(subprocess, ["_fork_exec"], stop)
+        _disarm(modules[name], unaudited, stop)
     for originals in (os.supports_dir_fd, os.supports_fd, os.supports_follow_symlinks):
         originals.clear()
     os.supports_effective_ids.clear()

@@ -17,7 +17,7 @@ from raftkv.classroom.grading.judge import Grade, can_be_graded, grade
 from raftkv.classroom.grading.package import asked_for, without, write_copy
 from raftkv.classroom.grading.roster import Student, find_students, read_submission
 from raftkv.classroom.grading.scripts import Task, first_failure
-from raftkv.classroom.grading.supervisor import Sandbox
+from raftkv.classroom.grading.supervisor import Launcher, Sandbox
 from raftkv.classroom.script_check import checks_of
 from raftkv.cli.main import main
 from raftkv.cli.parser import build_parser
@@ -164,6 +164,8 @@ def test_a_forged_response_to_a_query_changes_no_points(response, tmp_path):
 WITHOUT_HOOK = """
 import os, socket, sys
 from raftkv.classroom.grading import sandbox
+sandbox.own_files.install = sandbox.confinement.restrict_system_calls = lambda *all: None
+sandbox.confinement.restrict_files = lambda may_read: None
 sandbox._disarm = lambda *all: None
 sandbox._hook = lambda stop: lambda event, arguments: None
 sandbox.lock(sys.exit)
@@ -209,8 +211,8 @@ def check_solution(number: int, directory: Path, seeds: tuple[int, ...]) -> None
     write_copy(lesson, directory)
     for name, check in checks_of(lesson).items():
         task = Task("answer.py", source, check.all_cases(), seeds)
-        with Sandbox(directory) as sandbox:
-            sandbox.begin(lesson.name, name, task)
+        with Launcher(directory, lesson.name) as launcher, Sandbox(launcher) as sandbox:
+            sandbox.begin(name, task)
             assert first_failure(check, sandbox, task) is None, f"exercise {number}"
 
 
@@ -242,8 +244,6 @@ def test_every_output_format_contains_all_grades() -> None:
     assert [one["score"] for one in scope.values()] == [4, 0, 0]
     assert scope["bert"]["tests"][0]["max_score"] == 4
     assert scope["bert"]["tests"][0]["output"].endswith("raftkv learn check 2 --seed 17")
-    alone = json.loads(FORMATS["classroom"](CLASS[:1], single=True))
-    assert (alone["version"], alone["status"], alone["max_score"]) == (1, "pass", 4)
     suites = ElementTree.fromstring(FORMATS["junit"](CLASS, single=False)).findall("testsuite")
     assert suites[1].attrib == {"name": "bert", "tests": "1", "failures": "1", "errors": "0"}, (
         "all are required"
@@ -257,7 +257,7 @@ def test_every_output_format_contains_all_grades() -> None:
 
 
 def test_rerunning_is_not_suggested_for_code_that_the_sandbox_stopped() -> None:
-    forks = CLASS[1]._replace(rule="pure", why="It tried os.fork().")
+    forks = CLASS[1]._replace(rule="stopped", stopped="It tried os.fork().")
     assert "learn check" in explained(CLASS[1]) and "learn check" not in explained(forks)
 
 

@@ -5,7 +5,7 @@ import linecache
 
 import pytest
 
-from raftkv.classroom.answer import Answer, decode_source, load
+from raftkv.classroom.answer import Answer, load, read_source
 from raftkv.classroom.exercise import Effort, lessons
 from raftkv.classroom.grading.judge import grade
 from raftkv.classroom.grading.roster import find_students
@@ -57,9 +57,10 @@ def test_the_text_of_an_answer_does_not_depend_on_how_it_was_saved(form, tmp_pat
     ("declared", "actual", "letter"),
     [("koi8-r", "koi8-r", "ж"), ("utf-8", "cp1252", "ü"), ("ascii", "utf-8", "ü"), ("hex", "utf-8", "ü")],
 )
-def test_a_declared_encoding_is_used_if_the_bytes_fit_it(declared, actual, letter):
+def test_a_declared_encoding_is_used_if_the_bytes_fit_it(declared, actual, letter, tmp_path):
     text = f"# -*- coding: {declared} -*-\nx = '{letter}'\n"
-    assert decode_source(text.encode(actual)) == text
+    (tmp_path / "a.py").write_bytes(text.encode(actual))
+    assert read_source(tmp_path / "a.py") == text
 
 
 def test_a_right_answer_with_a_bom_gets_its_points(tmp_path):
@@ -81,8 +82,8 @@ def test_logging_and_non_ascii_names_do_not_change_the_verdict(tmp_path):
 
 def test_a_binary_file_is_refused_by_both_with_the_cause(tmp_path):
     checked, graded = verdicts(tmp_path, 2, b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR\x81")
-    assert checked == "file_loads" and "is not text" in graded
-    assert "is not text" in load(tmp_path / "ex02_vote.py").detail
+    assert checked == "file_loads" and "not text" in graded
+    assert "not text" in load(tmp_path / "ex02_vote.py").detail
 
 
 @pytest.mark.parametrize(("number", "line"), [(2, "x = ("), (6, "  größe = 2"), (13, "return 1")])

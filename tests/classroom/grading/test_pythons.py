@@ -149,13 +149,14 @@ def test_ordinary_mistakes_are_reported_with_their_line_and_no_warning(tmp_path)
         "default": "def newest(entry: Missing = missing): ...\n" + right,
         "stub": lessons()[2].stub.read_text(encoding="utf-8"),
         "empty": "",
+        "syntax": "def f(:",
         "indent": "x = 1\n  y = 2\n",
     }
     grades = grades_of(tmp_path, 2, mistakes)
     assert {name: one.rule for name, one in grades.items()} == {
         **dict.fromkeys(("attribute", "name", "function", "class", "default"), "no_exception"),
         **dict.fromkeys(("invented", "unimported"), "no_exception"),
-        **{"stub": "written", "empty": "file_loads", "indent": "file_loads"},
+        **{"stub": "written", "empty": "file_loads", "syntax": "file_loads", "indent": "file_loads"},
     }
     assert "no attribute 'votedfor'" in grades["attribute"].why and "'missing'" in grades["default"].why
     assert grades["attribute"].place.startswith(f"ex02_vote.py:{line} ")
@@ -165,7 +166,7 @@ def test_ordinary_mistakes_are_reported_with_their_line_and_no_warning(tmp_path)
 
 
 FROM_A_FUTURE_PYTHON = {
-    "SyntaxError": "type? Term = int",
+    "SyntaxError": "lazy import csv?",
     "ImportError": "from typing import NotInventedYet",
     "AttributeError": "import itertools; vars(itertools).pop('batched', None); itertools.batched",
     "NameError": "from typing import *; globals().pop('override', None); override",
@@ -175,10 +176,30 @@ FROM_A_FUTURE_PYTHON = {
 @pytest.mark.parametrize("number", [0, 2, 13])
 def test_newer_syntax_and_names_are_reported_with_the_graders_python(number, tmp_path):
     answers = {error: f"x = 1\n{line}\n" for error, line in FROM_A_FUTURE_PYTHON.items()}
+    if sys.version_info >= (3, 15):  # no later syntax is known
+        del answers["SyntaxError"]
     for error, result in grades_of(tmp_path, number, answers).items():
         (warning,) = stop_warnings([result])
         for text in (warning, explained(result)):
             assert PYTHON in text and f"{error}: " in text and f"{lessons()[number].name}.py:2" in text
+
+
+NEWER_SYNTAX = {
+    "def first[T](items): ...": (3, 12),
+    "type Term = int": (3, 12),
+    "f'{', '.join([])}'": (3, 12),
+    "class Box[T = int]: ...": (3, 13),
+    "t'{1}'": (3, 14),
+    "try: pass\nexcept KeyError, OSError: pass": (3, 14),
+    "lazy import json": (3, 15),
+    "[*one for one in ()]": (3, 15),
+}
+
+
+def test_newer_syntax_is_never_a_zero(tmp_path):
+    answers = {f"s{number}": f"{line}\n{lessons()[0].answer}" for number, line in enumerate(NEWER_SYNTAX)}
+    for result, version in zip(grades_of(tmp_path, 0, answers).values(), NEWER_SYNTAX.values(), strict=True):
+        assert result.is_right if sys.version_info >= version else result.is_undecided, result
 
 
 def test_a_new_name_that_resembles_an_old_one_is_no_misspelling(tmp_path):

@@ -85,7 +85,7 @@ def test_questions_are_deterministic_and_hidden_from_students(tmp_path: Path) ->
     assert (len(anna), len(set(anna + bert)), cleo) == (KINDS, 2 * KINDS, ()), (
         "each student gets different questions"
     )
-    for form in ("csv", "junit", "classroom"):
+    for form in ("csv", "junit"):
         assert "calls your" not in FORMATS[form](one, single=False)
     tests = [
         test

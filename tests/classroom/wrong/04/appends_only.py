@@ -1,4 +1,4 @@
-# breaks later_term_goes_too
+# breaks conflict_goes
 """A conflicting entry stays; only what is beyond the end is taken (L3)."""
 
 from collections.abc import Sequence

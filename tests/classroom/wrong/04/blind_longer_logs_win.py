@@ -1,4 +1,4 @@
-# breaks later_term_goes_too
+# breaks conflict_goes
 """Entries are replaced only if the message reaches further than our log."""
 
 from collections.abc import Sequence
