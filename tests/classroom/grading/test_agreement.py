@@ -193,6 +193,14 @@ def test_harmless_lines_get_no_warning():
     assert warnings_for(quiz(HARMLESS)) == []
 
 
+def test_reading_a_file_that_the_grader_lacks_gets_a_warning(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    answer = quiz("with contextlib.suppress(OSError): open('settings.json').close()")
+    assert warnings_for(answer) == []
+    (tmp_path / "settings.json").touch()
+    assert len(warnings_for(answer)) == 1
+
+
 def test_log_files_get_no_warning(monkeypatch):
     monkeypatch.setattr(logging.root, "handlers", [])
     assert warnings_for(quiz(LOG_FILES)) == []

@@ -406,7 +406,7 @@ def test_canvas_gets_the_named_assignment_and_keeps_its_maximum(graded):
         ["Brown, Bert", "1002", "S02", "bert", "CS 451", "0"],
     ]
     assert re.search("the assignment has 10; .*--exercise.*--scale", warnings)
-    rows, _ = graded(ANNA, CANVAS, "--out", "canvas", "--assignment", "Raft (101)", "--scale")
+    rows, _ = graded(ANNA, CANVAS, "--out", "canvas", "--assignment", "Raft (101)", "--scale", "--exercise=0")
     assert [row[-1] for row in rows[1:]] == ["10", "10", "0"]
 
 
@@ -417,7 +417,7 @@ def test_canvas_ids_come_from_the_download_if_the_roster_has_none(graded):
 
 
 def test_the_moodle_worksheet_is_filled_in_without_its_comments(graded):
-    rows, _ = graded(ANNA, WORKSHEET, "--out", "moodle", "--scale")
+    rows, _ = graded(ANNA, WORKSHEET, "--out", "moodle", "--scale", "--exercise=0")
     expected = [row[:-1] for row in csv.reader(StringIO(WORKSHEET))]
     expected[1][4], expected[2][4] = "100", "0"
     assert rows == expected
@@ -644,7 +644,6 @@ def test_only_a_directory_that_can_be_a_username_is_imported_as_one(directory, u
     ("other", "flags", "line"),
     [
         ({f"bert/{VOTE}": ""}, [], "exercises 0, 2, with 6 points"),
-        ({}, ["--scale"], "exercise 0, with 2 points"),
         ({}, [], ""),
         ({f"bert/{VOTE}": ""}, ["--scale", "--exercise", "0,2"], ""),
     ],
@@ -677,9 +676,9 @@ def test_other_rosters_give_a_file_for_the_moodle_gradebook(graded):
     [
         (GERMAN_WORKSHEET, ["--out", "moodle", "--exercise", "14"], "Moodle skips grades above its maximum"),
         (GERMAN_WORKSHEET, ["--out", "moodle", "--exercise", "14"], "check that --exercise names"),
-        ("student,twist\nanna,witness\n", ["--out", "canvas", "--scale"], "column twist"),
+        ("student,twist\nanna,witness\n", ["--out", "canvas", "--scale", "--exercise=0"], "column twist"),
         ("name\nAnna\n", ["--out", "moodle"], "Moodle needs a username"),
-        (PLAIN, ["--out", "canvas", "--scale"], "--scale needs the assignment's maximum"),
+        (PLAIN, ["--out", "canvas", "--scale", "--exercise=0"], "--scale needs the assignment's maximum"),
         (PLAIN, ["--scale"], "--scale needs --out"),
         (
             CANVAS.replace("Quiz", "Raft"),
