@@ -50,6 +50,7 @@ SYSTEM_CALLS = {
     "rt_sigreturn": (15, 139),
     "mremap": (25, 216),
     "madvise": (28, 233),
+    "pause": (34, 73),  # ARM64 has only ppoll
     "getitimer": (36, 102),
     "setitimer": (38, 103),
     "getpid": (39, 172),
