@@ -81,7 +81,8 @@ class Handles:
 
     def register(self, argument: Any) -> int | None:
         """Register an argument and return its handle, or None if it is a plain value."""
-        if not _needs_handle(type(argument)):
+        kind: Any = type(argument)
+        if not _needs_handle(kind):
             return None
         if id(argument) not in self._numbers:
             self._numbers[id(argument)] = len(self._objects)

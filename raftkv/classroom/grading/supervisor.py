@@ -78,7 +78,7 @@ class Launcher(ExitStack):
                     "HOME": str(self._package),
                     "USER": "student",
                 },
-                stdin=theirs,
+                stdin=theirs.fileno(),
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,
                 **DETACHED,

@@ -163,11 +163,8 @@ def _add_grade(subparsers: Any) -> None:
     add("--out", choices=formats, default="csv", help="output format (default: csv)")
     text = "the gradebook column that --out canvas and --out moodle fill (default: raftkv)"
     add("--assignment", default="raftkv", metavar="TITLE", help=text)
-    add(
-        "--scale",
-        action="store_true",
-        help="scale the points to the assignment's maximum in Canvas or Moodle; needs --exercise",
-    )
+    text = "scale the points to the assignment's maximum in Canvas or Moodle; needs --exercise"
+    add("--scale", action="store_true", help=text)
     add(
         "--into",
         metavar="DIR",

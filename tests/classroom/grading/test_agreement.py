@@ -80,7 +80,7 @@ HABITS = [
     "import os, sys\nsys.path.append(os.path.dirname(os.path.abspath(__file__)))",
     "import random\nrandom.seed(1)\nrandom.shuffle([1, 2])",
     "import time, datetime\nSTART = time.perf_counter(), datetime.datetime.now().strftime('%H')",
-    "import datetime\ndatetime.datetime.strptime('1', '%d'), 'a'.encode('cp1250')",
+    "import datetime\ndatetime.datetime.strptime('2024', '%Y'), 'a'.encode('cp1250')",
     "import os\nos.makedirs('logs', exist_ok=True)\nwith open('logs/a.txt', 'a') as log: print(1, file=log)",
     "from logging.handlers import RotatingFileHandler\nRotatingFileHandler('a.log').close()",
     "import pytest\n@pytest.mark.parametrize('n', [1])\ndef test_mine(n): assert n",
