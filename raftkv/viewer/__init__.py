@@ -44,7 +44,8 @@ cut
     ``from``, ``to``, ``begin`` and ``end`` of a period in which the link between two lanes is cut.
 operation
     ``client`` (a name), ``lane`` (the member that was asked), ``text``, ``begin``, ``end`` (null if never
-    answered), ``outcome`` (ok, fail, unknown, or "" while in flight) and ``answer`` (text).
+    answered), ``outcome`` (ok, fail, unknown, or "" while in flight) and ``answer`` (text). ``wrong``?
+    marks the one that the failure is about.
 failure
     ``step``, ``check`` (the name of the failed check), ``rule`` (the invariant as a sentence, or ""),
     ``source`` (for example a section of the thesis) and ``detail`` (what was observed). ``lane``? and

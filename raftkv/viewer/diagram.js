@@ -196,7 +196,7 @@ function diagramPanel(trace, cursor) {
         into,
         one,
         top,
-        one.outcome || "pending",
+        one.wrong ? "wrong-answer" : one.outcome || "pending",
         requestText(one),
         `${one.client} via ${lanes[one.lane]}: ${requestText(one)}`,
       );

@@ -95,10 +95,12 @@ function writeClients(trace, clients, t) {
   const rows = [];
   for (const client of clients) {
     const begun = trace.operations.filter((one) => one.client === client && one.begin <= t);
-    const one = begun.at(-1);
+    // The client's next request may begin at the very time of a wrong answer.
+    const one = begun.find((request) => request.wrong && request.end === t) ?? begun.at(-1);
     if (!one) continue;
     const ended = one.end !== null && one.end <= t;
-    const outcome = ended ? one.outcome : "pending";
+    let outcome = ended ? one.outcome : "pending";
+    if (ended && one.wrong) outcome = "wrong";
     rows.push(
       make(
         "tr",

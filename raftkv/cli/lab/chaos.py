@@ -21,6 +21,7 @@ from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos import matrix
 from raftkv.lab.chaos.checks.coverage import speaks_etcd
+from raftkv.lab.chaos.checks.verdict import checked_operations
 from raftkv.lab.chaos.failover import FailoverTimes, measure_failover
 from raftkv.lab.chaos.from_options import execute
 from raftkv.lab.chaos.interface import UNFINISHED
@@ -337,7 +338,10 @@ def figures_text(record: Record) -> str:
 def verdict_lines(record: Record, directory: Path) -> Iterator[str]:
     """Yield the lines that report a run's verdict and the reasons for it."""
     title, seed = wording.run_title(record), record.facts["seed"]
-    yield f"{record.verdict.label}: {title}, seed {seed}; {figures_text(record)}"
+    figures = figures_text(record)
+    if record.verdict is RunVerdict.PASSED:
+        figures = f"{counted(checked_operations(record.findings), 'operation')} checked, {figures}"
+    yield f"{record.verdict.label}: {title}, seed {seed}; {figures}"
     if record.error:
         yield f"  aborted: {record.error}"
     rule = wording.rule_lines(record)

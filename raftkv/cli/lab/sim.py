@@ -24,7 +24,7 @@ from raftkv.cli.output import print_stderr
 from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
-from raftkv.lab.cores.loader import core_named
+from raftkv.lab.cores.loader import core_named, twist_of
 from raftkv.lab.rafttest.schedule_file import MAX_BYTES, format_schedule, is_schedule_file, read_schedule
 from raftkv.lab.sim.report.headline import headline, one_line
 from raftkv.lab.sim.run import Result, run_scenario
@@ -46,6 +46,9 @@ DEFAULT_SEEDS = (0, 100)
 
 REPORT_SECONDS = 10.0
 """Seconds between two progress lines when stderr is not a terminal."""
+
+UNSIMULATED_TWISTS = ("weighted_votes",)
+"""The twists of exercise 14 that replace an invariant. The simulator refuses their cores."""
 
 ORIGIN_FLAG = re.compile(r"""\s(--core|--mutant)[\s=]+((?:'[^']*'|"[^"]*"|[^\s'"])+)""")
 """A flag that selects the code to run, and its quoted value, in the ``# from`` comment of a shrunk script."""
@@ -210,12 +213,14 @@ def _replay(arguments: argparse.Namespace) -> int:
     if arguments.record is not None:
         return _replay_record(arguments)
     job = _job(arguments)
-    _warn_of_other_origin(arguments.target, job)
+    lacks_core = "--core" in _missing_origin(arguments.target, job)
     with _naming_file(arguments.target):
         if _is_core_only(arguments.target, job):
-            return _replay_schedule(arguments, job)
+            return _replay_schedule(arguments, job, lacks_core=lacks_core)
         scenario = _scenario(arguments.target, job)
         result = _run_once(scenario, job, arguments.html)
+    if result.passed and lacks_core:
+        return _print_inconclusive(result, arguments)
     if arguments.json:
         print(json.dumps({**_as_object(result), **_run_details(result)}))
     elif result.passed:
@@ -230,7 +235,16 @@ def _replay(arguments: argparse.Namespace) -> int:
     return Exit.OK if result.passed else Exit.FAILED
 
 
-def _replay_schedule(arguments: argparse.Namespace, job: Job) -> int:
+def _print_inconclusive(result: Result, arguments: argparse.Namespace) -> int:
+    """Report a script that found no failure, but did not run on the core that it came from."""
+    if arguments.json:
+        print(json.dumps({**_as_object(result), **_run_details(result), "verdict": "inconclusive"}))
+    else:
+        print(f"{arguments.target} is inconclusive: no check failed, but only raftkv's own core was tested")
+    return Exit.UNKNOWN
+
+
+def _replay_schedule(arguments: argparse.Namespace, job: Job, *, lacks_core: bool) -> int:
     """Replay a seed of the core tier, or a schedule file."""
     result, commands = _run_schedule(arguments.target, job)
     logs: list[str] = []
@@ -244,6 +258,8 @@ def _replay_schedule(arguments: argparse.Namespace, job: Job) -> int:
         if arguments.html is not None:
             Path(arguments.html).write_text(render(document), encoding="ascii")
             print_stderr(f"wrote {arguments.html}")
+    if result.passed and lacks_core:
+        return _print_inconclusive(result, arguments)
     if arguments.json:
         print(json.dumps({**_as_object(result), **_run_details(result)}))
     elif result.passed:
@@ -321,7 +337,7 @@ def _shrink(arguments: argparse.Namespace) -> int:
     from raftkv.lab.sim.search.shrink import Limits, NothingToShrink, Shrunk, script_of, shrink
 
     job = _job(arguments)
-    _warn_of_other_origin(arguments.target, job)
+    _missing_origin(arguments.target, job)
     limits = Limits(arguments.runs, parse_seconds(arguments.time))
     named = "seed " * arguments.target.isdecimal() + arguments.target
     origin = " ".join([named, *map(console.quote, job.options())])
@@ -377,13 +393,18 @@ def _job(arguments: argparse.Namespace) -> Job:
     job = Job(arguments.profile, arguments.nodes or 0, arguments.core, mutant)
     job.plan(0)
     core_named(job.core)
+    if (twist := twist_of(job.core)) in UNSIMULATED_TWISTS:
+        raise ConfigError(
+            f"--core {job.core}: the twist {twist} changes what a majority is, and the simulator knows only "
+            f"Raft's; test it with {command_hint('learn check 14')}"
+        )
     return job
 
 
-def _warn_of_other_origin(target: str, job: Job) -> None:
-    """Warn if a script runs without the core or mutant that it was shrunk with. Neither is loaded."""
+def _missing_origin(target: str, job: Job) -> list[str]:
+    """Return the flags that a script was shrunk with and that this run lacks, with a warning about them."""
     if job.core or target.isdecimal():
-        return
+        return []
     missing = [(flag, value) for flag, value in _origin_flags(Path(target)) if flag not in job.options()]
     if missing:
         origin = "another core" if "--core" in dict(missing) else "a mutant"
@@ -392,6 +413,7 @@ def _warn_of_other_origin(target: str, job: Job) -> None:
             f"warning: {target} came from {origin}, which this run does not use; to use it, add: {flags}"
         )
         print_stderr(escape_controls(warning))
+    return [flag for flag, _value in missing]
 
 
 def _origin_flags(script: Path) -> list[tuple[str, str]]:

@@ -54,10 +54,14 @@ class FaultLog:
             effects.extend(await fault.end())
         return True
 
-    def begin(self, kind: str, group: str, targets: Sequence[str], detail: str) -> FaultRecord:
+    def begin(
+        self, kind: str, group: str, targets: Sequence[str], detail: str, *, keeps_cut: bool = False
+    ) -> FaultRecord:
         """Note a fault that the caller injects itself, and return the entry for ``end``."""
         now = self._system.clock()
-        self.active.append(entry := FaultRecord(kind, group, tuple(targets), detail, now, now))
+        self.active.append(
+            entry := FaultRecord(kind, group, tuple(targets), detail, now, now, keeps_cut=keeps_cut)
+        )
         return entry
 
     def end(self, entry: FaultRecord, undo: Undo) -> None:

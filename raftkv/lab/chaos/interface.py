@@ -24,9 +24,6 @@ BETWEEN_SIDES = " | "
 LEADERS_DEPOSED, STALE_NODES_RETURNED = "leaders deposed", "stale nodes returned for an election"
 """The states that the sequences count, and that presume an elected leader."""
 
-DEAF = "receives nothing"
-"""Ends the detail of a step's cut that deafens the leader. The nodes of the cut before it stay cut off."""
-
 MIN_STEP_SECONDS = 1e-7
 """Smallest difference in seconds between two readings of the run's clock."""
 
@@ -230,6 +227,7 @@ class FaultRecord(NamedTuple):
     """A finished fault, with times in seconds on the run's clock. Empty ``effects`` mean no effect.
 
     ``error`` is why it could not be carried out. ``leak`` is the text of a ``FaultFailed``.
+    ``keeps_cut`` means that the targets of the cut which this one replaces stay cut off.
     """
 
     kind: str
@@ -241,6 +239,7 @@ class FaultRecord(NamedTuple):
     effects: tuple[Effect, ...] = ()
     error: str = ""
     leak: str = ""
+    keeps_cut: bool = False
 
 
 Begun = tuple[tuple[str, ...], str]

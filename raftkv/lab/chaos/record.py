@@ -103,7 +103,7 @@ class Symptom(NamedTuple):
     """The clients' view of a failure: ``events``, each a time and a clause, from ``begin`` to ``end``.
 
     If a search has found the first wrong answer of a ``model``, ``operations`` are those of the events. The
-    wrong answer is the last of each.
+    wrong answer is the last of each. ``claim`` is that of a certificate.
     """
 
     begin: float
@@ -112,6 +112,7 @@ class Symptom(NamedTuple):
     is_stall: bool = False
     model: str = ""
     operations: tuple[Operation, ...] = ()
+    claim: str = ""
 
 
 class Facts(TypedDict, total=False):
@@ -150,6 +151,8 @@ class Facts(TypedDict, total=False):
     unnoticed_rule: BrokenRule  # broken in a run that did not fail
     messages: dict[str, float]  # counts of the messages of --node
     unused_addresses: list[str]  # the proxies of a user's system that had no traffic
+    has_incomplete_change_log: bool
+    had_wider_cuts: bool  # they also held connections of unknown origin, which may have been within a side
     anomaly_types: list[str]  # of transactions
     undecided: list[str]  # isolation levels
     notes: list[str]

@@ -91,10 +91,14 @@ def _collect(history: Sequence[Operation]) -> _Set:
 
 def _describe(operation: Operation) -> str:
     what = "read" if operation.name == "read" else f"add of {show(_element(operation))}"
-    end = f"answered at {operation.returned}" if operation.outcome is Outcome.OK else "never answered"
-    if operation.outcome is Outcome.FAIL:
-        return f"the {what} of process {operation.process} (called at {operation.call})"
-    return f"the {what} of process {operation.process} (called at {operation.call}, {end})"
+    end = (
+        f"answered at {round(returned(operation), 6)}"
+        if operation.outcome is Outcome.OK
+        else "never answered"
+    )
+    call = f"called at {round(operation.call, 6)}"
+    times = call if operation.outcome is Outcome.FAIL else f"{call}, {end}"
+    return f"the {what} of process {operation.process} ({times})"
 
 
 def _duplicated(found: _Set) -> Iterator[Anomaly]:

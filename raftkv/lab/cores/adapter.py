@@ -274,9 +274,13 @@ class AdaptedCore(TracedCore):
 
 
 class AdaptedMaker:
-    """Factory that builds a class's cores inside an ``AdaptedCore``; called like ``make_core``."""
+    """Factory that builds a class's cores inside an ``AdaptedCore``; called like ``make_core``.
 
-    def __init__(self, core_class: Any) -> None:
+    ``twist`` names the variant of Raft that a student's core implements.
+    """
+
+    def __init__(self, core_class: Any, twist: str = "") -> None:
+        self.twist = twist
         self._class = core_class
         self.parts = frozenset(core_class.parts) | {Part.FORWARDING, Part.READ_INDEX}
 

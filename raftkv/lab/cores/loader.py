@@ -1,13 +1,16 @@
 """Loads the core that ``--core`` names."""
 
 import functools
+import json
 from collections.abc import Callable
+from pathlib import Path
 from typing import cast
 
 from raftkv.errors import ConfigError
 from raftkv.lab.cores.adapter import CONTRACT_PAGE, NEEDS_PARTS, NODE_PARTS, AdaptedMaker, missing_methods
 from raftkv.lab.user_classes import load_class
 from raftkv.raft import Consensus, make_core
+from raftkv.text.files import decode
 
 
 @functools.cache
@@ -26,7 +29,20 @@ def core_named(name: str) -> Callable[..., Consensus]:
     if problem := _missing(core):
         _, _, class_name = name.rpartition(":")
         raise ConfigError(f"--core {name}: {class_name} {problem}; {CONTRACT_PAGE}")
-    return cast("Callable[..., Consensus]", core if NODE_PARTS.issubset(parts) else AdaptedMaker(core))
+    return cast(
+        "Callable[..., Consensus]", core if NODE_PARTS.issubset(parts) else AdaptedMaker(core, twist_of(name))
+    )
+
+
+def twist_of(name: str) -> str:
+    """Return the twist that the course's ``learn.json`` beside a core's file records for it, or ""."""
+    file = Path(name.rpartition(":")[0])
+    if file.suffix != ".py":
+        return ""
+    try:
+        return str(json.loads(decode(file.with_name("learn.json").read_bytes()))[file.stem]["twist"])
+    except (OSError, ValueError, LookupError, TypeError):  # it is no answer, or has no twist
+        return ""
 
 
 def _missing(core: object) -> str:

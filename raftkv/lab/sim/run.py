@@ -9,12 +9,13 @@ import asyncio
 import gc
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from math import inf
 from typing import Any, TypeVar
 
 from raftkv.errors import ConfigError, RaftKvError
+from raftkv.lab.checkers.certificate import CERTIFIED_MODELS
 from raftkv.lab.checkers.history import HistoryError
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.sim.api.history import history_of
@@ -42,7 +43,8 @@ from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.loop import OWNER, Deadlock, Livelock, SimLoop
 from raftkv.lab.sim.world.members import CoreFactory, Member
 from raftkv.lab.sim.world.world import World, describe_error
-from raftkv.lab.workloads.port import ChangeHistory, Finding
+from raftkv.lab.workloads.port import ChangeHistory, Finding, Workload
+from raftkv.lab.workloads.timing import certificate_of
 from raftkv.raft import Part, Role, make_core
 from raftkv.text.values import plain
 
@@ -168,6 +170,16 @@ def _play(
     return run.result
 
 
+def _blaming_first_wrong_answers(workload: Workload, truth: ChangeHistory) -> list[Finding]:
+    """Check a workload's histories. A finding names the first wrong answer, if a certificate shows it."""
+    findings = workload.check(truth)
+    for at, finding in enumerate(findings):
+        is_certified = finding.verdict.refused and finding.model in CERTIFIED_MODELS
+        if is_certified and (certificate := certificate_of(workload.histories(truth), finding.model)):
+            findings[at] = finding._replace(verdict=certificate.blaming(finding.verdict))
+    return findings
+
+
 class _Run:
     def __init__(self, world: World, make: CoreFactory, on_world: Callable[[World], object]) -> None:
         self.world, self.loop = world, world.loop
@@ -191,6 +203,7 @@ class _Run:
             world.subscribe(listener)
         self.result = Result(scenario.seed)
         self._healed: list[Member] = []
+        self._has_twist = bool(getattr(make, "twist", ""))
         self._lacks_majority = False  # too few members could be healed to serve
 
     def _listeners(self, make: CoreFactory) -> Iterator[Listener]:
@@ -322,8 +335,12 @@ class _Run:
         if self.scenario.beyond_repair:  # any disk may be corrupt, so see which members can still start
             await healing.start_all(world)
             self._raise_if_failed()
-        self._healed = healing.choose_healed(world, self.scenario, self.driver.pending_voter_sets())
+        # Under a twist, not every majority can elect a leader, so all members are healed.
+        scenario = replace(self.scenario, heal=None) if self._has_twist else self.scenario
+        self._healed = healing.choose_healed(world, scenario, self.driver.pending_voter_sets())
         has_majority = healing.has_majority(world, self.scenario, self._healed)
+        if self._has_twist and len(self._healed) < len(world.voters()):
+            has_majority = False
         world.events.healed(self._healed)
         healing.heal(world, self._healed, self.scenario.heal.others if self.scenario.heal else OFF)
         return has_majority
@@ -564,13 +581,13 @@ class _Run:
         expected. Raises ConfigError if a checker rejects a history as malformed.
         """
         try:
-            found = self.workload.check(truth)
+            found = _blaming_first_wrong_answers(self.workload, truth)
         except HistoryError as error:
             # Point to the script's line that repeats a value which must be unique, if there is one.
             raise self.scenario.error_at(first_repeat(self.scenario), error.reason) from None
         # The probes, which write and read at each member after healing, may have a history of their own.
         if self.clients.has_separate_probes:
-            found += self.clients.probes.check(truth)
+            found += _blaming_first_wrong_answers(self.clients.probes, truth)
         if self._lacks_majority or not self.scenario.operations:
             return [finding for finding in found if finding.verdict.validity is not Validity.UNKNOWN]
         return found

@@ -7,6 +7,7 @@ from typing import NamedTuple
 from raftkv.lab.checkers.history import NEVER, Change, Operation, Outcome
 from raftkv.lab.checkers.linearizability.check import check
 from raftkv.lab.checkers.linearizability.mvcc_kv import (
+    OTHERS,
     MvccKv,
     changes_state,
     done_requests,
@@ -20,9 +21,6 @@ from raftkv.lab.workloads.port import ChangeHistory
 from raftkv.text.values import plain
 
 MAX_CHECK_STEPS = 2_000_000
-
-OTHERS = "(others)"
-"""Placeholder key for the writes of other workloads."""
 
 EXACTLY_ONCE = "exactly once"
 

@@ -38,10 +38,17 @@ class _Process(int):
     __str__ = client_name
 
 
+def unpadded(value: Any) -> Any:
+    """Return a request or a response without the dots that pad its long values."""
+    if isinstance(value, tuple):
+        return tuple.__new__(type(value), map(unpadded, value))
+    return value.rstrip(".") if isinstance(value, str) and value.endswith("....") else value
+
+
 def operation_text(operation: Operation) -> str:
     """Return an operation for a report: its client, request, response and outcome."""
-    request = " ".join(plain(one) for one in operation.input if one is not None)
-    response = "" if operation.output is None else f" -> {plain(operation.output)}"
+    request = " ".join(plain(one) for one in unpadded(operation.input) if one is not None)
+    response = "" if operation.output is None else f" -> {plain(unpadded(operation.output))}"
     if is_null_read(operation):
         response = " -> null"
     return f"{client_name(operation.process)}: {request}{response} ({operation.outcome.value})"

@@ -2,15 +2,16 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any
 
 from raftkv.lab.chaos.checks.coverage import BETWEEN_NODES, Thresholds, measure, shortcomings
 from raftkv.lab.chaos.record import Record, RunVerdict
-from raftkv.lab.checkers.history import NamedProcess, Operation
 from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.registry import MODELS
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import Finding
+from raftkv.lab.workloads.timing import timed
+
+_OF_HISTORIES = (*MODELS, "echo", CUSTOM)
 
 _PROXIED = {"address": ("clients", {"client-links"}), "peer_address": ("nodes", BETWEEN_NODES)}
 """The proxies of a user's node: who should connect to each, and the fault groups that act there."""
@@ -51,9 +52,14 @@ def _bypassed(record: Record) -> Iterator[str]:
             )
 
 
+def checked_operations(findings: Iterable[Finding]) -> int:
+    """Return the number of operations in the clients' histories that were checked."""
+    return sum(one.operations for one in findings if one.model in _OF_HISTORIES)
+
+
 def unchecked(findings: Sequence[Finding]) -> list[str]:
     """Return a reason for each empty history, which would be valid whatever the system did."""
-    of_histories = [one for one in findings if one.model in (*MODELS, "echo", CUSTOM)]
+    of_histories = [one for one in findings if one.model in _OF_HISTORIES]
     if not of_histories:
         return ["no client history was checked"]
     return [f"{one.model}: there was nothing to check" for one in of_histories if not one.operations]
@@ -75,22 +81,3 @@ def with_times(verdict: Verdict, times: Sequence[float]) -> Verdict:
     """
     anomalies = tuple(one._replace(operations=timed(one.operations, times)) for one in verdict.anomalies)
     return verdict._replace(refused=timed(verdict.refused, times), anomalies=anomalies)
-
-
-def timed(operations: Iterable[Operation], times: Sequence[float]) -> tuple[Operation, ...]:
-    """Return the operations with times for their event positions, and the run's process numbers."""
-    return tuple(
-        one._replace(
-            process=_in_run(one.process), call=_at(one.call, times), returned=_at(one.returned, times)
-        )
-        for one in operations
-    )
-
-
-def _in_run(process: int) -> int:
-    return process.in_file if isinstance(process, NamedProcess) and process.in_file is not None else process
-
-
-def _at(position: Any, times: Sequence[float]) -> Any:
-    known = isinstance(position, int) and 0 <= position < len(times)
-    return times[position] if known else position

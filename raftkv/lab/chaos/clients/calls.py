@@ -1,15 +1,15 @@
 """The operations of a user's system or node as they were recorded, and the check of their history."""
 
 import json
-from bisect import bisect_left
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from math import inf
 from typing import Any
 
 from raftkv.lab.chaos.clients.generators import Request
 from raftkv.lab.chaos.record import ClientOperation
+from raftkv.lab.checkers.certificate import find_certificate
 from raftkv.lab.checkers.formats.history_jsonl import event_type, write_events
+from raftkv.lab.checkers.formats.records import Records
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.linearizability.check import FIRST_PORTION, check
 from raftkv.lab.checkers.linearizability.custom import CUSTOM
@@ -17,9 +17,6 @@ from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import Finding
 from raftkv.lab.workloads.record import MAX_CLIENTS, client_name
-
-CONTEXT_CALLS = 5
-"""Number of earlier requests on the same key that are listed with a wrong answer."""
 
 MAX_TEXT_CHARS = 300
 """Reports show only this much of a value."""
@@ -97,10 +94,10 @@ class Call:
         span = f"{self.sent:.3f} s to " + ("the end" if self.returned is None else f"{self.returned:.3f} s")
         return f"{span}, {client_name(self.process)} asks {self.node}: {self.words} -> {self.answer}"
 
-    def operation(self, until: float = inf) -> Operation:
-        """Return the request for the checker, as it was known at the time ``until``."""
+    def operation(self) -> Operation:
+        """Return the request for the checker."""
         request = tuple(self.request.values())
-        if self.returned is None or self.returned > until or self.outcome is Outcome.UNKNOWN:
+        if self.returned is None or self.outcome is Outcome.UNKNOWN:
             return Operation(self.process, self.sent, None, request, None, Outcome.UNKNOWN)
         return Operation(self.process, self.sent, self.returned, request, self.output, self.outcome)
 
@@ -152,13 +149,11 @@ def check_registers(calls: Sequence[Call]) -> Finding:
     by_key: dict[int, list[Call]] = {}
     for call in calls:
         by_key.setdefault(call.key, []).append(call)
-    verdicts = {key: _check(key_calls) for key, key_calls in by_key.items()}
-    invalid = [key for key, verdict in verdicts.items() if verdict.validity is Validity.INVALID]
-    if invalid:
-        call = min((_first_wrong(by_key[key]) for key in invalid), key=_returned)
-        anomaly = Anomaly("first wrong answer", _explain(call, by_key[call.key]), (call.operation(),))
-        reason = f"the replies for key {call.key} are not linearizable"
-        verdict = verdicts[call.key]._replace(reason=reason, anomalies=(anomaly,))
+    verdicts = {
+        key: check([one.operation() for one in on_key], CasRegister()) for key, on_key in by_key.items()
+    }
+    if invalid := [key for key, verdict in verdicts.items() if verdict.validity is Validity.INVALID]:
+        verdict = _explained({one.operation(): one for key in invalid for one in by_key[key]}, verdicts)
     else:
         valid = Verdict(Validity.VALID, sum(one.steps for one in verdicts.values()))
         verdict = next((one for one in verdicts.values() if one.validity is Validity.UNKNOWN), valid)
@@ -171,43 +166,13 @@ def is_plainly_invalid(calls: Sequence[Call]) -> bool:
     return verdict.validity is Validity.INVALID
 
 
-def _check(calls: Sequence[Call], until: float = inf) -> Verdict:
-    return check([call.operation(until) for call in calls if call.sent <= until], CasRegister())
-
-
-def _returned(call: Call) -> float:
-    return inf if call.returned is None else call.returned
-
-
-def _first_wrong(calls: Sequence[Call]) -> Call:
-    """Return the reply that ends the shortest invalid prefix of an invalid history."""
-    replies = sorted((call for call in calls if call.outcome is not Outcome.UNKNOWN), key=_returned)
-
-    def is_invalid(call: Call) -> bool:
-        return _check(calls, _returned(call)).validity is Validity.INVALID
-
-    # Binary search: once a prefix is invalid, all longer ones are. The whole history needs no check.
-    return replies[bisect_left(replies, True, hi=len(replies) - 1, key=is_invalid)]  # noqa: FBT003
-
-
-def _explain(wrong: Call, calls: Sequence[Call]) -> str:
-    """Describe a wrong answer, with the write of the value that it saw and the last replies before it."""
-    earlier = [call for call in calls if call.outcome is Outcome.OK and _returned(call) < _returned(wrong)]
-    earlier.sort(key=_returned)
-    changes = [call for call in earlier if call.f != "read" and call.output is not False]
-    value = wrong.request.get("from", wrong.output)  # what a cas expected, or a read returned
-    writers = [call for call in calls if call.written is not None and call.written == value]
-    earlier_writers = [call for call in writers if call.sent < _returned(wrong)]
-    readers = [call for call in earlier if call.f == "read" and call.output == value]
-    last_writer = (earlier_writers or writers)[-1:]  # a list of one call, or empty
-    # Show who wrote that value, who last read it, the last two changes, and the last few replies.
-    # If no change was acknowledged, show the last write that may have been one.
-    unanswered = [
-        call for call in calls if call.known_outcome is Outcome.UNKNOWN and call.sent < _returned(wrong)
-    ]
-    changes = changes or unanswered[-1:]
-    shown = [*last_writer, *readers[-1:], *changes[-2:], *earlier[-CONTEXT_CALLS:]]
-    lines = [f"  {call}" for call in calls if call in shown and call is not wrong]
-    if not lines:
-        return str(wrong)
-    return "\n".join([str(wrong), "other requests on that key:", *lines])
+def _explained(calls: Mapping[Operation, Call], verdicts: Mapping[Any, Verdict]) -> Verdict:
+    """Return the verdict on the key with the first wrong answer. ``calls`` are those on the invalid keys."""
+    keys = [one.key for one in calls]
+    if (certificate := find_certificate(Records(list(calls), {}, keys), CasRegister.name)) is None:
+        return verdicts[keys[0]]
+    wrong, others = certificate.wrong, [f"  {calls[one]}" for one in certificate.others]
+    lines = [str(calls[wrong]), *(["other requests on that key:", *others] if others else [])]
+    anomaly = Anomaly("first wrong answer", "\n".join(lines), (wrong,))
+    reason = f"the replies for key {wrong.key} are not linearizable"
+    return verdicts[wrong.key]._replace(reason=reason, refused=(wrong,), anomalies=(anomaly,))

@@ -199,23 +199,13 @@ class KeyedClients(ABC, Generic[C]):
         # A script has no clients of its own.
         outcome_findings = self._check_outcomes(ended_early="stopped" in record.facts) if self.count else []
         record.findings[:0] = [finding, *outcome_findings]
-        if finding.model == CasRegister.name and finding.verdict.anomalies:
-            record.report = self._report_on_wrong_key(finding.verdict)
-        else:
-            record.report = self._report
+        record.report = self._report
         facts = {} if self._report is None else self._report.examined.facts
         has_isolation_levels = "satisfies" in facts
         if has_isolation_levels:
             record.facts["consistency"] = self.plan.consistency or STRICT
             record.facts["anomaly_types"] = facts["anomaly_types"]
             record.facts["undecided"] = facts["undecided"]
-
-    def _report_on_wrong_key(self, verdict: Verdict) -> Report:
-        """Check only the register with the first wrong answer, so that the picture shows the same one."""
-        wrong_answer = verdict.anomalies[0].operations[0]
-        _verb, key, *_arguments = wrong_answer.input  # such as ("cas", key, old, new)
-        lines = history_lines([call for call in self.calls if call.key == key], {"model": CasRegister.name})
-        return report_text("\n".join(lines), "history", CheckOptions(), CasRegister.name)
 
     async def _work(
         self,

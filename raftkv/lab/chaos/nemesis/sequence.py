@@ -18,7 +18,7 @@ from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS
 from raftkv.lab.chaos.clients.traffic import IDLE_SECONDS, Traffic, Work
 from raftkv.lab.chaos.errors import NotApplicable
 from raftkv.lab.chaos.fault_log import FaultLog
-from raftkv.lab.chaos.interface import BETWEEN_SIDES, DEAF, LEADERS_DEPOSED, STALE_NODES_RETURNED, System
+from raftkv.lab.chaos.interface import BETWEEN_SIDES, LEADERS_DEPOSED, STALE_NODES_RETURNED, System
 from raftkv.lab.chaos.nemesis import targets
 from raftkv.lab.chaos.nemesis.catalogue import ELECTION_SECONDS
 from raftkv.lab.chaos.nemesis.processes import Kill
@@ -148,7 +148,12 @@ class FaultSequence:
         leader, nodes = self._leader, self._system.nodes
         await self._serve([leader], Work.USUAL, READ_BACKS)
         to_minority = partitions.between(self._minority, self._majority)
-        self._cut(partitions.deaf(leader, nodes) + to_minority, [leader], f"{leader} {DEAF}")
+        self._cut(
+            partitions.deaf(leader, nodes) + to_minority,
+            [leader],
+            f"{leader} receives nothing",
+            keeps_cut=True,
+        )
         await self._let_deliver()
         detail = f"the messages of {leader} to other nodes are blocked"
         self._cut(partitions.mute(leader, nodes), [leader], detail)
@@ -322,12 +327,18 @@ class FaultSequence:
         self._cut(partitions.between(minority, self._majority), minority, detail, kind)
 
     def _cut(
-        self, links: Sequence[LinkId], nodes: Sequence[str], detail: str, kind: str = "partition-step"
+        self,
+        links: Sequence[LinkId],
+        nodes: Sequence[str],
+        detail: str,
+        kind: str = "partition-step",
+        *,
+        keeps_cut: bool = False,
     ) -> None:
         """Replace the cut. The new one comes first, so that no message slips through in between."""
         end_previous, self._end_cut = self._end_cut, lambda: None
         if links:
-            entry = self._log.begin(kind, "partition", nodes, detail)
+            entry = self._log.begin(kind, "partition", nodes, detail, keeps_cut=keeps_cut)
             undo = self._system.block(list(dict.fromkeys(links)))
             self._end_cut = lambda: self._log.end(entry, undo)
         end_previous()

@@ -26,7 +26,13 @@ def blind_spots(record: Record) -> Iterator[str]:
     """Yield a line for each blind spot of a run."""
     facts = record.facts
     if not idle_groups(facts):
-        yield from _no_failover(record)
+        if facts.get("had_wider_cuts"):
+            yield (
+                "not tested: progress during a partition, because cuts also held connections of unknown "
+                "origin; keep connections between nodes open, from processes below each node's command"
+            )
+        else:
+            yield from _no_failover(record)
         yield from _missed_steps(record)
         yield from _no_sequence(record)
     yield from _no_restart(record)

@@ -4,7 +4,6 @@ import json
 from collections.abc import Sequence
 from pathlib import Path
 
-from raftkv.lab.chaos.checks.verdict import timed
 from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.report.page import render
 from raftkv.lab.chaos.report.report_data import document, summary
@@ -14,19 +13,17 @@ from raftkv.lab.chaos.report.wording import (
     notes,
     rule_lines,
     story_lines,
-    told_register_operations,
 )
 from raftkv.lab.checkers.formats.sources import read_text
 from raftkv.lab.checkers.history import NamedProcess, Operation
-from raftkv.lab.checkers.picture.page import evidence
-from raftkv.lab.checkers.picture.svg import tag, text
-from raftkv.lab.checkers.picture.timeline import PictureTimeline
-from raftkv.lab.checkers.registry import MODELS, NOTHING, report_text
-from raftkv.lab.checkers.report import Report
+from raftkv.lab.checkers.picture.page import evidence, first_wrong_answer
+from raftkv.lab.checkers.picture.svg import tag
+from raftkv.lab.checkers.registry import MODELS, report_text
+from raftkv.lab.checkers.report import CheckOptions
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.junit import Case, suite
 from raftkv.lab.workloads.port import Finding
-from raftkv.lab.workloads.record import client_name
+from raftkv.lab.workloads.record import client_name, unpadded
 
 PAGE, SUMMARY, JUNIT = "report.html", "report.json", "junit.xml"
 
@@ -80,29 +77,28 @@ def _case(finding: Finding, record: Record) -> Case:
 
 
 def _history_picture(directory: Path, record: Record) -> str:
-    """Return a section with the picture of ``history check --html`` for the first invalid history.
+    """Return a section with the story's operations and, unless they are a certificate, the checker's picture.
 
-    It is "" if no history is invalid without the change log.
+    That is the picture of ``history check --html``, for the story's history or else the first invalid one.
     """
-    for finding in record.findings:
-        if finding.verdict.validity is not Validity.INVALID:
-            continue
-        report, file = record.report, directory / f"{HISTORY}{finding.model}.jsonl"
-        if report is None and finding.model in MODELS and file.is_file():
-            report = report_text(read_text(file), file.name, NOTHING, finding.model)
+    symptom, picture = record.symptom, ""
+    models = [one.model for one in record.findings if one.verdict.validity is Validity.INVALID]
+    if symptom and symptom.operations:
+        *others, wrong = map(_as_drawn, symptom.operations)
+        picture, models = (
+            first_wrong_answer(wrong, others, symptom.claim),
+            [] if symptom.claim else [symptom.model],
+        )
+    for model in models:
+        report, file = record.report, directory / f"{HISTORY}{model}.jsonl"
+        if report is None and model in MODELS and file.is_file():
+            report = report_text(read_text(file), file.name, CheckOptions(explain=True), model)
         if report is not None and report.examined.verdict.validity is Validity.INVALID:
-            picture = _marking_the_same(report, told_register_operations(finding, record))
-            return tag("section", picture, id="history", aria_label="The invalid history")
-    return ""
+            picture += evidence(report)
+            break
+    return tag("section", picture, id="history", aria_label="The invalid history") if picture else ""
 
 
-def _marking_the_same(report: Report, told: Sequence[Operation]) -> str:
-    """Return the checker's picture, or one of the story's operations if the checker blames another answer."""
-    blamed = [(one.process, one.input, one.output) for one in timed(report.examined.verdict.refused, ())]
-    if not told or (told[-1].process, told[-1].input, told[-1].output) in blamed:
-        return evidence(report)
-    title = "The first wrong answer, and what it contradicts"
-    named = [one._replace(process=NamedProcess(one.process, client_name(one.process))) for one in told]
-    timeline = PictureTimeline(named, order={}, wrong=named[-1:])
-    legend = "Time runs to the right, not to scale. Red: fits into no order of the others."
-    return text("h2", title) + timeline.draw(title) + text("p", legend)
+def _as_drawn(one: Operation) -> Operation:
+    process = NamedProcess(one.process, client_name(one.process))
+    return one._replace(process=process, input=unpadded(one.input), output=unpadded(one.output))

@@ -13,18 +13,19 @@ from raftkv.lab.chaos.record import ClientOperation, Record, RunVerdict, Sample
 from raftkv.lab.chaos.report.page import FORMAT
 from raftkv.lab.chaos.report.requests import request_of
 from raftkv.lab.chaos.report.run_dir import DIAGRAM, HISTORY, MESSAGES
+from raftkv.lab.chaos.report.story import step_lines
 from raftkv.lab.chaos.report.wording import (
     FAILED_OPERATIONS,
     anomaly_texts,
     check_sentence,
     check_title,
     other_notes,
+    reached_lines,
     reasons,
     rule_lines,
     run_title,
     shown_violation,
     story_lines,
-    told_register_operations,
     warning_lines,
 )
 from raftkv.lab.checkers.etcd.lock import Hold, holds_of
@@ -85,8 +86,10 @@ def document(record: Record, directory: Path) -> dict[str, Any]:
     named: Sequence[Operation] = ()
     if violation := shown_violation(record):
         finding, named = violation
-        context = violation_context(record.operations, finding, named)
-    remarks = [*reasons(record), *other_notes(record)]
+        context = violation_context(
+            record.operations, finding, named, is_story=bool(record.symptom and record.symptom.operations)
+        )
+    remarks = [*reasons(record), *other_notes(record), *reached_lines(record), *step_lines(record)]
     if facts["workload"] in NOTES:
         remarks.append(NOTES[facts["workload"]])
     end = round(max([work, *(fault.ended for fault in record.faults)]), 3)
@@ -179,8 +182,7 @@ def _finding(finding: Finding, record: Record) -> dict[str, Any]:
     """Return a check's row on the page, with its reason and evidence as one text without repeats."""
     verdict = finding.verdict
     texts = [verdict.reason, *(f"{name}: {text}" for name, text in anomaly_texts(finding, MAX_TEXT_CHARS))]
-    refused = told_register_operations(finding, record)[-1:] or verdict.refused[:10]
-    texts += [f"could not be linearized: {operation_text(one)}" for one in refused]
+    texts += [f"could not be linearized: {operation_text(one)}" for one in verdict.refused[:10]]
     text = "\n".join(dict.fromkeys(one for one in texts if one))
     return {
         "model": check_title(finding.model),
@@ -307,20 +309,25 @@ def _role(node: NodeState) -> str:
 
 
 def violation_context(
-    operations: Sequence[ClientOperation], finding: Finding, named: tuple[Operation, ...]
+    operations: Sequence[ClientOperation],
+    finding: Finding,
+    named: tuple[Operation, ...],
+    *,
+    is_story: bool = False,
 ) -> dict[str, Any]:
-    """Return the client operations around those that a finding names."""
+    """Return the client operations around those that a finding names. A story has its wrong one last."""
     calls = [one.call for one in named]
     ends = [one.returned for one in named if one.returned is not None and one.returned < float("inf")]
     begin, end = min(calls) - CONTEXT_SECONDS, max([*calls, *ends]) + CONTEXT_SECONDS
     near = [one for one in operations if one.call <= end and (one.returned or one.call) >= begin]
     last_call = max(calls)
-    near.sort(key=lambda one: abs(one.call - last_call))
-    near = sorted(near[:MAX_OPERATIONS])  # the closest ones, in the order of their calls
+    requests = [request_of(operations, one) for one in named[:MAX_OPERATIONS]]
+    cited, wrong = set(requests), set(requests[-1:] if is_story else requests)
+    near.sort(key=lambda one: (one not in cited, abs(one.call - last_call)))
+    near = sorted(near[:MAX_OPERATIONS], key=lambda one: one.call)  # the named ones, and the closest others
     clients = {client_name(one.process) for one in near}
     rows = sorted(clients, key=lambda name: int(name.removeprefix("c")))
     earliest = min([begin, *(one.call for one in near)])
-    wrong = {request_of(operations, one) for one in named}
     is_truncated = len(near) >= MAX_OPERATIONS
     return {
         "title": f"{check_title(finding.model)}: operations around the violation",
@@ -328,7 +335,7 @@ def violation_context(
         "begin": near[0].call if is_truncated else round(earliest, 6),
         "end": round(end, 6),
         "rows": rows,
-        "operations": [_near(one, rows, is_wrong=one in wrong) for one in near],
+        "operations": [_near(one, rows, is_wrong=one in wrong) | {"named": one in cited} for one in near],
     }
 
 

@@ -35,6 +35,15 @@ HISTORY = "history-"
 DIAGRAM, MESSAGES = "messages.html", "messages.jsonl"
 INVALID_JSON = "invalid JSON: the file is truncated or corrupt"
 
+_OLD_INCOMPLETE_CHANGE_LOG = (
+    "nobody told all changes, so answers were only held against each other",
+    "the change log is incomplete, so responses were only checked against each other",
+)
+"""The reasons that runs up to release 0.9.8 have in place of the fact ``has_incomplete_change_log``."""
+
+_OLD_KEEPS_CUT = "receives nothing"
+"""The end of a step's detail that runs up to release 0.9.8 have in place of the field ``keeps_cut``."""
+
 T = TypeVar("T")
 
 
@@ -207,6 +216,8 @@ class RunDirectory:
         for name in ("format", "verdict", "error", "reasons", "figures", "findings", "ends", "faults_done"):
             facts.pop(name, None)
         try:
+            if any(reason in _OLD_INCOMPLETE_CHANGE_LOG for reason in self.run["reasons"]):
+                facts["has_incomplete_change_log"] = True
             return Record(
                 cast("Facts", facts),
                 operations=self.read_lines("operations.jsonl", lambda line: ClientOperation(**line)),
@@ -252,4 +263,7 @@ def _sample(line: Mapping[str, Any]) -> Sample:
 
 def _fault(found: Mapping[str, Any]) -> FaultRecord:
     effects = tuple(Effect(**one) for one in found["effects"])
-    return FaultRecord(**{**found, "targets": tuple(found["targets"]), "effects": effects})
+    keeps_cut = found["kind"] == "partition-step" and str(found["detail"]).endswith(_OLD_KEEPS_CUT)
+    return FaultRecord(
+        **{"keeps_cut": keeps_cut, **found, "targets": tuple(found["targets"]), "effects": effects}
+    )

@@ -9,7 +9,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS
-from raftkv.lab.chaos.interface import BETWEEN_SIDES, DEAF, UNFINISHED, FaultRecord
+from raftkv.lab.chaos.interface import BETWEEN_SIDES, UNFINISHED, FaultRecord
 from raftkv.lab.chaos.record import LeaderChange, Record, Symptom
 from raftkv.lab.chaos.report.symptom import symptom_of
 from raftkv.text.values import counted, plain
@@ -80,8 +80,9 @@ def story(record: Record) -> list[str]:
     if others := sorted({fault.kind for fault, own in of_faults if not own}):
         lines.append(f"other faults in that time: {', '.join(others)}")
     elif not faults:
-        lines.append(f"no fault was active from {symptom.begin:.1f} s on{_last_fault(record, symptom)}")
-    return [*lines, *_steps(record, symptom)]
+        span = f"from {symptom.begin:.1f} s to {symptom.end:.1f} s"
+        lines.append(f"no fault was active {span}{_last_fault(record, symptom)}")
+    return [*lines, symptom.claim] if symptom.claim else lines
 
 
 def _last_fault(record: Record, symptom: Symptom) -> str:
@@ -168,8 +169,7 @@ def _cut_text(cut: FaultRecord, faults: Sequence[FaultRecord]) -> str:
 
 def _cut_off(cut: FaultRecord, faults: Sequence[FaultRecord]) -> list[str]:
     """Return a cut's targets, and the nodes that it keeps cut off without naming them."""
-    keeps = cut.kind == "partition-step" and cut.detail.endswith(DEAF)
-    kept = [node for one in faults if keeps and _replaces(cut, one) for node in one.targets]
+    kept = [node for one in faults if cut.keeps_cut and _replaces(cut, one) for node in one.targets]
     return list(dict.fromkeys([*cut.targets, *kept]))
 
 
@@ -218,8 +218,10 @@ def _abridged(lines: Sequence[_Line], symptom: Symptom) -> Iterator[str]:
             yield f"    ...  not shown: {', '.join(counted(count, noun) for noun, count in counts.items())}"
 
 
-def _steps(record: Record, symptom: Symptom) -> Iterator[str]:
+def step_lines(record: Record) -> Iterator[str]:
     """Yield a line with the steps during the story. It omits what they test: each finds other bugs too."""
+    if (symptom := record.symptom) is None:
+        return
     steps = [
         one
         for one in record.facts.get("steps", ())
@@ -229,4 +231,4 @@ def _steps(record: Record, symptom: Symptom) -> Iterator[str]:
     if further := steps[MAX_STEPS:]:
         names.append(f"and {len(further)} more")
     if names:
-        yield f"the harness's steps in that time (their names are no diagnosis): {', '.join(names)}"
+        yield f"the steps of the fault sequence in that time: {', '.join(names)}"

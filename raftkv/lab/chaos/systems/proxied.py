@@ -10,11 +10,11 @@ from pathlib import Path
 from random import Random
 from typing import Generic, TypeVar
 
-from raftkv.lab.chaos.errors import ChaosError, ChaosViolation, FaultFailed, as_chaos_error
+from raftkv.lab.chaos.errors import ChaosError, ChaosViolation, as_chaos_error
 from raftkv.lab.chaos.interface import Capability, Effect, NodeState, System, Undo
 from raftkv.lab.chaos.log_excerpt import log_excerpt
 from raftkv.lab.chaos.proxy.link import Impairment, LinkId
-from raftkv.lab.chaos.proxy.network import CLIENTS, Network, since
+from raftkv.lab.chaos.proxy.network import CLIENTS, UNKNOWN, LinkHold, Network, since
 from raftkv.lab.cluster.launcher import LAST_LINES, tail
 from raftkv.lab.cluster.watchdog import Watchdog
 from raftkv.platform import require_unix
@@ -35,8 +35,8 @@ HEALING = "healing"
 EXIT_SECONDS = 20.0
 POLL_SECONDS = 0.1
 
-MAX_STRAY_CHUNKS = 8
-"""Chunks from unidentified processes that may pass during a cut, as when a killed node had just connected."""
+MAX_UNKNOWN_CONNECTIONS = 8
+"""Connections of unknown origin that a cut holds without a note, as when a killed node had just connected."""
 
 
 class ProxiedSystem(System):
@@ -46,21 +46,26 @@ class ProxiedSystem(System):
         require_unix("A chaos run without --node")
         super().__init__()
         self.network = Network(random, self._owner)
+        self.had_wider_cuts = False  # whether a cut has held a connection that it might have let pass
 
     def output(self, name: str) -> int:
         return self.network.sent_by(name)
 
     def block(self, links: Sequence[LinkId], *, reset: bool = False) -> Undo:
-        """Cut some directions. Undoing it fails if traffic of unknown origin may have crossed the cut."""
-        hold, unidentified = self.network.hold(links), self.network.unidentified(links)
+        """Cut some directions, and with them the connections of unknown origin that may run in one.
+
+        The opener is unknown if it has closed its socket by the time that the proxy looks for it.
+        """
+        between_nodes = [link for link in links if CLIENTS not in link]
+        unknown = [
+            link for source, target in between_nodes for link in ((UNKNOWN, target), (source, UNKNOWN))
+        ]
+        hold = self.network.hold([*links, *unknown])
+        doubtful = LinkHold([link for link in hold.links if UNKNOWN in (link.source, link.target)])
 
         def undo() -> Sequence[Effect]:
+            self.had_wider_cuts |= since(doubtful).hung > MAX_UNKNOWN_CONNECTIONS
             self.network.release(hold, reset=reset)
-            if (stray := since(unidentified)).chunks > MAX_STRAY_CHUNKS:
-                raise FaultFailed(
-                    f"{stray.passed} bytes passed during the cut, on connections that no node's process had "
-                    "opened; keep each node's processes below its command, and under your own user"
-                )
             counted = since(hold)
             return _effects(
                 bytes_held=counted.held, connections_hung=counted.hung, connections_reset=counted.resets

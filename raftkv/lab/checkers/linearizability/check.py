@@ -25,6 +25,11 @@ from raftkv.lab.checkers.verdict import Validity, Verdict
 MAX_STEPS = 2_000_000
 """Default budget of steps for one history, a second or two of CPU time. Beyond it the verdict is unknown."""
 
+STEPS_PER_OPERATION = 50
+"""Search steps that each operation adds to a default budget, so that length alone never spends it."""
+
+NO_ORDER = "no order of all operations gives these answers"
+
 FIRST_PORTION = 5_000
 """Steps that each part gets in the first round; each round gives ``GROWTH`` times more."""
 
@@ -52,7 +57,7 @@ def check(
     is found before the search, and takes no steps. If only an operation that is recorded as failed can
     explain a violation, the reason says so, and names it unless the model is a lock.
     """
-    verdict = _decide(history, model, max_steps, deadline, by_revision=by_revision)
+    verdict = decide(history, model, max_steps, deadline, by_revision=by_revision)
     if verdict.validity is not Validity.INVALID or not verdict.refused:
         return verdict
     clause = _failed_operations_clause(history, model, verdict, max_steps, deadline, by_revision=by_revision)
@@ -80,7 +85,7 @@ def _failed_operations_clause(
     def is_explained(changed: list[Operation]) -> bool:
         """Return whether the violation is gone from ``changed``, where some failures are indeterminate."""
         try:
-            again = _decide(changed, model, budget, deadline, by_revision=by_revision)
+            again = decide(changed, model, budget, deadline, by_revision=by_revision)
         except RaftKvError:  # a user's model need not understand a request that failed
             return False
         if needed_search or again.steps:
@@ -100,20 +105,24 @@ def _failed_operations_clause(
     return clause([*others, *suspects], suspects, is_explained)
 
 
-def _decide(
+def decide(
     history: Sequence[Operation],
     model: Model,
     max_steps: int,
-    deadline: Deadline | None,
+    deadline: Deadline | None = None,
     *,
-    by_revision: bool,
+    by_revision: bool = True,
+    limits_gaps: bool = False,
 ) -> Verdict:
-    """Try the cheap methods first: look for reads of unwritten values, then use revisions, then search."""
+    """Try the cheap methods first: look for reads of unwritten values, then use revisions, then search.
+
+    With ``limits_gaps``, ``max_steps`` also bound the work on revisions that no answer explains.
+    """
     operations = relevant(history, model)
     if type(model) is MvccKv and (refutation := _unwritten_value(operations)):
         return _refuted(refutation, steps=0)
     if by_revision and isinstance(model, MvccKv):
-        verdict = check_by_revision(operations, model, max_steps)
+        verdict = check_by_revision(operations, model, max_steps, limits_gaps=limits_gaps)
         if verdict is not None:
             return verdict
     parts: dict[Hashable, list[Operation]] = {}
@@ -189,5 +198,4 @@ def _search_in_turns(analyses: list[Analysis], max_steps: int, deadline: Deadlin
 
 def _contradiction(search: Search, steps: int) -> Verdict:
     placed, refused = search.dead_end()
-    reason = "no order of all operations gives these answers"
-    return Verdict(Validity.INVALID, steps, reason, placed, refused)
+    return Verdict(Validity.INVALID, steps, NO_ORDER, placed, refused)

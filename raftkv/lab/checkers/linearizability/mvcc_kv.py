@@ -22,6 +22,9 @@ from typing import Any, NamedTuple
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.linearizability.models import REFUSED
 
+OTHERS = "(others)"
+"""Placeholder key for the writes of other workloads."""
+
 
 class Kv(NamedTuple):
     """A key's value, revisions and version: etcd's KeyValue without the key."""
@@ -144,6 +147,11 @@ def changes_state(operation: Operation) -> bool:
         if name == "put" or (name == "delete" and result):  # a delete's result counts the keys deleted
             return True
     return False
+
+
+def is_placeholder(operation: Operation) -> bool:
+    """Return whether an operation stands for another workload's revision. It spans the whole history."""
+    return operation.input[:2] == ("put", OTHERS)
 
 
 def could_change(request: Request) -> bool:

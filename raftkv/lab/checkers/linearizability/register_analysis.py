@@ -8,7 +8,7 @@ from heapq import heapify, heappop, heappush
 from itertools import accumulate
 from typing import Any
 
-from raftkv.lab.checkers.history import NEVER, Operation, Outcome, returned
+from raftkv.lab.checkers.history import NEVER, Operation, Outcome, deadline, returned
 from raftkv.lab.checkers.linearizability.analysis import Analysis, Refutation
 from raftkv.lab.checkers.linearizability.models import Model
 from raftkv.lab.checkers.values import show
@@ -136,14 +136,14 @@ class RegisterAnalysis(Analysis):
             return -NEVER
         if count > 1:
             if value not in self._last_returns:
-                self._last_returns[value] = list(accumulate(map(returned, writers), max))
+                self._last_returns[value] = list(accumulate(map(_end, writers), max))
             return self._last_returns[value][count - 1]
         writer = writers[0]
         is_only_source = len(writers) == 1 and value != self.model.initial
         if is_only_source:  # then a read of the value also shows that the write has taken effect
             seen_at = max(writer.call, self._first_seen.get(value, NEVER))
-            return min(returned(writer), seen_at)
-        return returned(writer)
+            return min(_end(writer), seen_at)
+        return _end(writer)
 
     @cached_property
     def _first_to_return(self) -> list[Operation]:
@@ -153,6 +153,10 @@ class RegisterAnalysis(Analysis):
 
 def _call(operation: Operation) -> float:
     return operation.call
+
+
+def _end(write: Operation) -> float:
+    return min(returned(write), deadline(write))
 
 
 def _sees_a_value(operation: Operation) -> bool:

@@ -118,8 +118,8 @@ def real_time_violation(timeline: Timeline) -> Verdict | None:
             for operation in unordered:
                 if latest is not None and returned(operation) < latest.call:
                     reason = (
-                        "the first had returned before the second was called, but their revisions "
-                        f"({revision_of(operation)}, {revision_of(latest)}) put the second before"
+                        f"an operation with revision {revision_of(operation)} had returned before one with "
+                        f"revision {revision_of(latest)} was called, which must come first"
                     )
                     return invalid(reason, timeline.order_before(operation), (operation, latest))
             for operation in unordered:

@@ -85,7 +85,26 @@ def evidence(report: Report) -> str:
     if verdict.anomalies:
         anomalies = smallest_first(verdict.anomalies) if report.model in PREFIX_MODELS else verdict.anomalies
         return "".join(part for one in anomalies for part in _anomaly(one, report.history))
+    if certificate := report.certificate:
+        wrong = certificate.wrong
+        history = [one for one in report.history if report.model == "mvcc-kv" or one.key == wrong.key]
+        return first_wrong_answer(wrong, certificate.others, certificate.claim) + _context(
+            history, {}, [wrong]
+        )
     return "".join(_dead_end(report))
+
+
+def first_wrong_answer(wrong: Operation, others: Sequence[Operation], claim: str = "") -> str:
+    """Return the picture of a wrong answer and of what it contradicts. ``claim`` is a certificate's."""
+    title = "The first wrong answer, and what it contradicts"
+    timeline = PictureTimeline([*others, wrong], order={}, wrong=[wrong])
+    legend = "Time runs to the right, not to scale. A bar lasts from a call to its response."
+    return (
+        text("h2", title)
+        + text("p", f"Process {wrong.process}: {_sentence_label(wrong)}")
+        + timeline.draw(title, max(1, min(MAX_SCALE, CLOSE_UP_WIDTH / timeline.width)))
+        + text("p", f"{legend} {claim.capitalize()}." if claim else legend)
+    )
 
 
 def _dead_end(report: Report) -> Iterator[str]:

@@ -6,6 +6,7 @@ seconds. The functions that need the simulator therefore import it themselves.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -26,7 +27,7 @@ from raftkv.lab.invariants.ledger import (
     TransferAsked,
 )
 from raftkv.lab.invariants.rules import Violation
-from raftkv.lab.sim.report.headline import headline
+from raftkv.lab.sim.report.headline import headline, one_line
 from raftkv.lab.sim.scenario import Fault, Link, Operation, Scenario, member_name
 from raftkv.lab.sim.world.events import Listener
 from raftkv.raft import Entry, Message, Status, make_core
@@ -287,7 +288,7 @@ class RunTimeline(Listener):
         """Return the document's description of a failure.
 
         It points to ``step`` if that is given, or else to the violation of an invariant, or else to the stop
-        of the member at fault. If there is none of these, a step is added for it at the end.
+        of the member at fault. If there is none of these, a step is inserted at the failure's time.
         """
         found: dict[str, Any] = {"check": result.check, "rule": "", "source": "", "detail": result.detail}
         for violating_step, violation in self.violations:
@@ -302,8 +303,26 @@ class RunTimeline(Listener):
         if step is None:
             step = self._stop_at_failure(result)
         if step is None:
-            step = self._add("", f"{result.check}: {shortened(result.detail, 500)}")
+            step = self._insert_failure(result)
+            if result.facts.log_index and (lane := self._steps[step]["lane"]) is not None:
+                found |= {"lane": lane, "index": result.facts.log_index}
         return {"step": step, **found, "headline": headline(result.check, result.facts)}
+
+    def _insert_failure(self, result: Result) -> int:
+        """Insert a step at a failure's time, mark the request that it is about, and return its number."""
+        time, facts = _rounded(result.failed_at), result.facts
+        lane = self._number(member_name(facts.members[0])) if len(facts.members) == 1 else None
+        text = f"{result.check}: {shortened(one_line(result.detail), 500)}"
+        own = [
+            one for one in self._operations if one["client"] == f"c{facts.client}" and one["begin"] <= time
+        ]
+        if own:  # the client's next request may begin at that very time
+            wrong = next((one for one in own if one["end"] == time), own[-1])
+            wrong["wrong"], lane = True, wrong["lane"]
+            text = f"is asked by {wrong['client']} at {wrong['begin']:.3f} s; {text}"
+        step = bisect_right(self._steps, time, key=lambda one: one["t"])
+        self._steps.insert(step, {"t": time, "lane": lane, "text": text, "weight": IMPORTANT})
+        return step
 
     def _stop_at_failure(self, result: Result) -> int | None:
         """Return the step in which the member at fault stopped, if it did so at the time of the failure."""

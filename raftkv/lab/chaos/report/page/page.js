@@ -218,7 +218,7 @@ function paint() {
 
 function showReadout(t, one) {
   const i = Math.floor(t), ms = (value) => (value === null || value === undefined ? "-" : `${value} ms`);
-  const active = run.faults.filter((fault) => fault.begun <= t && t <= fault.ended).map((fault) => fault.kind);
+  const active = run.faults.filter((fault) => fault.detail && fault.begun <= t && t <= fault.ended).map((fault) => fault.kind);
   at("readout").textContent = `${t.toFixed(1)} s: ${one.ok[i] ?? 0} ok, ${one.unknown[i] ?? 0} indeterminate, ${one.fail[i] ?? 0} failed; `
     + `p50 ${ms(one.p50[i])}, p99 ${ms(one.p99[i])}, max ${ms(one.max[i])}; ${active.join(", ") || "no fault"}`;
 }
@@ -279,12 +279,12 @@ function paintWrong() {
     svg.append(line(place(t), 4, place(t), bottom, "grid"), draw("text", { x: place(t), y: bottom + 15, class: `dim ${edge}` }, label));
   }
   found.rows.forEach((name, i) => svg.append(draw("text", { x: 4, y: 20 + i * row }, clipped(name, 17))));
-  const ordered = [...found.operations].sort((a, b) => a.wrong - b.wrong);
+  const ordered = [...found.operations].sort((a, b) => a.wrong - b.wrong || a.named - b.named);
   for (const one of ordered) {
     const left = place(one.call), long = Math.max(2, place(one.returned ?? found.end) - left), y = 8 + one.row * row;
     const until = one.returned === null ? "no response" : `to ${one.returned.toFixed(4)} s`;
     const text = `${one.text}, ${one.outcome}, from ${one.call.toFixed(4)} s ${until}`;
-    const box = draw("rect", { x: left, y, width: long, height: row - 5, class: `op ${one.outcome}${one.wrong ? " wrong" : ""}` }, undefined, text);
+    const box = draw("rect", { x: left, y, width: long, height: row - 5, class: `op ${one.outcome}${one.wrong ? " wrong" : one.named ? " named" : ""}` }, undefined, text);
     box.addEventListener("pointerenter", () => { at("wrong-said").textContent = text; });
     svg.append(box);
     // A request without a response lasts to the end, but its label must end where the client's next one begins.

@@ -120,6 +120,7 @@ class Replicas:
             last_logged = log.changes[-1].revision if log.changes else FIRST_REVISION
             if 0 < final_revision <= last_logged:
                 return log._replace(compacted=max(end.compact_revision for end in record.ends))
+        record.facts["has_incomplete_change_log"] = True
         record.reasons.append(INCOMPLETE_CHANGE_LOG)
         return None
 

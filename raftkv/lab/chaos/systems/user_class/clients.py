@@ -100,9 +100,11 @@ class CustomClients(KeyedClients[Call]):
         record.facts["unused_addresses"] = unused
         if uncut := ", ".join("-".join(pair) for pair in sorted(self._cluster.uncut_pairs)):
             record.facts.setdefault("notes", []).append(
-                "partitions were incomplete: nodes stayed connected through extra_ports, "
+                "partitions were incomplete, and do not count: nodes stayed connected through extra_ports, "
                 f"which network faults do not reach ({uncut})"
             )
+        if self._cluster.had_wider_cuts:
+            record.facts["had_wider_cuts"] = True
 
     def _validated(self, f: str, result: Any) -> Any:
         """Return a result as a JSON value, or None if it is ignored. Raises ``ChaosError`` if it is wrong."""

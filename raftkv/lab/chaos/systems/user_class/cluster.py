@@ -128,25 +128,25 @@ class CustomCluster(LocalSystem[LocalNode]):
         return self._claimants[-1]
 
     def block(self, links: Sequence[LinkId], *, reset: bool = False) -> Undo:
-        """Cut some directions, and verify at the end that no connection has avoided the proxies."""
+        """Cut some directions. The cut counts only if at its end no connection avoids the proxies."""
         undo = super().block(links, reset=reset)
 
         def undo_and_verify() -> Sequence[Effect]:
             effects = undo()
-            self._verify_no_bypass(links)
-            return effects
+            return () if self._is_bypassed(links) else effects
 
         return undo_and_verify
 
-    def _verify_no_bypass(self, links: Sequence[LinkId]) -> None:
-        """Raise ``FaultFailed`` if a node is connected across a cut, other than through a peer proxy.
+    def _is_bypassed(self, links: Sequence[LinkId]) -> bool:
+        """Return whether nodes are connected across a cut through an extra port, which has no proxy.
 
-        A connection to an extra port is only noted, because such a port has no proxy that it could use.
+        Raises ``FaultFailed`` if they are connected through another port that is not a peer proxy's.
         """
         pairs = {
             (source, target) for source, target in links if source in self.views and target in self.views
         }
         pairs |= {(target, source) for source, target in pairs}  # either end may have opened the connection
+        uncut = set()
         for source in sorted({source for source, _ in pairs}):
             process = self.by_name[source].process
             connected = set() if process is None else connected_ports(process.pids())
@@ -154,13 +154,15 @@ class CustomCluster(LocalSystem[LocalNode]):
                 if (source, target.name) not in pairs:
                     continue
                 if connected.intersection(target.extra_ports):
-                    self.uncut_pairs.add((min(source, target.name), max(source, target.name)))
+                    uncut.add((min(source, target.name), max(source, target.name)))
                 _host, client_proxy_port = target.address
                 if connected & {target.port, target.peer_port, client_proxy_port}:
                     raise FaultFailed(
                         f"{source} was connected to {target.name} during the cut, but not through its "
                         "peer_address; nodes must reach each other only there"
                     )
+        self.uncut_pairs |= uncut
+        return bool(uncut)
 
     def _command(self, node: LocalNode) -> tuple[Sequence[str], Mapping[str, str]]:
         return self._commands[node.name], environment(os.environ)
