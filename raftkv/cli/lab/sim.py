@@ -50,6 +50,9 @@ REPORT_SECONDS = 10.0
 UNSIMULATED_TWISTS = ("weighted_votes",)
 """The twists of exercise 14 that replace an invariant. The simulator refuses their cores."""
 
+TWIST_NODES = 3
+"""The members of each seed's cluster under a twist. A single one might be a witness, which never leads."""
+
 ORIGIN_FLAG = re.compile(r"""\s(--core|--mutant)[\s=]+((?:'[^']*'|"[^"]*"|[^\s'"])+)""")
 """A flag that selects the code to run, and its quoted value, in the ``# from`` comment of a shrunk script."""
 
@@ -390,15 +393,27 @@ def _shrink(arguments: argparse.Namespace) -> int:
 def _job(arguments: argparse.Namespace) -> Job:
     """Return the job that the options describe. Raises ConfigError for an unknown profile or core."""
     mutant = getattr(arguments, "mutant", None) or ""
-    job = Job(arguments.profile, arguments.nodes or 0, arguments.core, mutant)
+    job = Job(arguments.profile, _nodes(arguments), arguments.core, mutant)
     job.plan(0)
     core_named(job.core)
-    if (twist := twist_of(job.core)) in UNSIMULATED_TWISTS:
-        raise ConfigError(
-            f"--core {job.core}: the twist {twist} changes what a majority is, and the simulator knows only "
-            f"Raft's; test it with {command_hint('learn check 14')}"
-        )
     return job
+
+
+def _nodes(arguments: argparse.Namespace) -> int:
+    """Return the number of members, or 0 for any. Raises ConfigError if the core's twist cannot be tested."""
+    nodes: int = arguments.nodes or 0
+    if not (twist := twist_of(arguments.core or "")):
+        return nodes
+    advice = command_hint("learn check 14")
+    if twist in UNSIMULATED_TWISTS:
+        raise ConfigError(
+            f"--core {arguments.core}: the twist {twist} changes what a majority is, and the simulator knows "
+            f"only Raft's; test it with {advice}"
+        )
+    if nodes == 1:
+        raise ConfigError(f"--nodes 1: the twist {twist} needs several members")
+    print_stderr(f"not tested here: the rule that the twist {twist} adds; check it with {advice}")
+    return nodes or (TWIST_NODES if getattr(arguments, "target", "0").isdecimal() else 0)
 
 
 def _missing_origin(target: str, job: Job) -> list[str]:

@@ -15,7 +15,6 @@ from math import inf
 from typing import Any, TypeVar
 
 from raftkv.errors import ConfigError, RaftKvError
-from raftkv.lab.checkers.certificate import CERTIFIED_MODELS
 from raftkv.lab.checkers.history import HistoryError
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.sim.api.history import history_of
@@ -174,8 +173,7 @@ def _blaming_first_wrong_answers(workload: Workload, truth: ChangeHistory) -> li
     """Check a workload's histories. A finding names the first wrong answer, if a certificate shows it."""
     findings = workload.check(truth)
     for at, finding in enumerate(findings):
-        is_certified = finding.verdict.refused and finding.model in CERTIFIED_MODELS
-        if is_certified and (certificate := certificate_of(workload.histories(truth), finding.model)):
+        if finding.verdict.refused and (certificate := certificate_of(finding, workload.histories(truth))):
             findings[at] = finding._replace(verdict=certificate.blaming(finding.verdict))
     return findings
 

@@ -4,10 +4,11 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from raftkv.lab.checkers.certificate import Certificate, find_certificate
+from raftkv.lab.checkers.certificate import CERTIFIED_MODELS, Certificate, find_certificate
 from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
 from raftkv.lab.checkers.formats.records import Records, parse_records
 from raftkv.lab.checkers.history import NamedProcess, Operation
+from raftkv.lab.workloads.port import Finding
 
 
 def read_lines(lines: Sequence[str], model: str) -> tuple[Records, list[float]]:
@@ -16,9 +17,10 @@ def read_lines(lines: Sequence[str], model: str) -> tuple[Records, list[float]]:
     return parse_records("\n".join(lines), model, order="lines"), times
 
 
-def certificate_of(histories: Mapping[str, Sequence[str]], model: str) -> Certificate | None:
-    """Return the certificate of a model's history, with times in seconds, or None if none is found."""
-    if model not in histories:
+def certificate_of(finding: Finding, histories: Mapping[str, Sequence[str]]) -> Certificate | None:
+    """Return the certificate for a history that is not linearizable, with times in seconds, or None."""
+    model = finding.model
+    if not (finding.verdict.refused and model in CERTIFIED_MODELS and model in histories):
         return None
     records, times = read_lines(histories[model], model)
     if (found := find_certificate(records, model)) is None:

@@ -38,26 +38,27 @@ def span(bar):
     return left, left + int(bar.find("rect").get("width"))
 
 
-def test_a_stale_read_is_drawn_after_the_valid_order():
+def test_a_stale_read_is_drawn_after_the_writes_that_rule_it_out():
     text = sequential(("write", 1, "ok", 1), ("write", 2, "ok", 2), ("read", None, "ok", 1))
     svg = drawn(text, "cas-register").find(".//svg")
-    assert bars(svg, "placed") == ["write 1", "write 2"]
+    assert bars(svg, "other") == ["write 1", "write 2"]
     assert bars(svg, "wrong") == ["read → 1"]
     edges = [x for bar in svg.findall("g") for x in span(bar)]
     assert edges == sorted(set(edges))
 
 
-def test_the_read_that_pins_the_order_is_marked():
+def test_the_read_that_pins_the_order_is_drawn():
     events = [(0, "invoke", "write", 1), (0, "ok", "write", 1), (0, "invoke", "write", 2)]
     for value in (2, 1):
         events += [(1, "invoke", "read", None), (1, "ok", "read", value)]
     events.append((0, "ok", "write", 2))
     lines = (json.dumps(dict(zip(("process", "type", "f", "value"), one, strict=True))) for one in events)
     svg = drawn("\n".join(lines), "cas-register").find(".//svg")
-    assert (bars(svg, "earlier"), bars(svg, "wrong"), bars(svg, "other")) == (["read → 2"], ["read → 1"], [])
+    assert (bars(svg, "wrong"), bars(svg, "other")) == (["read → 1"], ["write 1", "write 2", "read → 2"])
 
 
-def test_every_linearization_point_lies_in_its_bar_and_after_the_previous_one():
+def test_every_linearization_point_lies_in_its_bar_and_after_the_previous_one(monkeypatch):
+    monkeypatch.setattr("raftkv.lab.checkers.event_checks.CERTIFIED_MODELS", ())  # as for a lock
     svg = drawn(Path(INVALID).read_text(), "cas-register").find(".//details//svg")
     points = [(int(one.get("cx")), one.get("cy")) for one in svg.findall("circle")]
     assert len(points) > 10

@@ -88,7 +88,8 @@ def histories(draw: st.DrawFn, name: str, most: int = 6) -> list[Operation]:
 def changed(draw: st.DrawFn, name: str, operation: Operation, history: list[Operation]) -> Operation:
     """Generate a variant of the operation with another response or another time."""
     if operation.outcome is not Outcome.OK:
-        return operation._replace(outcome=draw(st.sampled_from([Outcome.FAIL, Outcome.UNKNOWN])))
+        outcome = draw(st.sampled_from([Outcome.FAIL, Outcome.UNKNOWN]))
+        return operation._replace(outcome=outcome, returned=operation.returned or operation.call + 1)
     answers = [
         other.output
         for other in history

@@ -56,7 +56,7 @@ def test_a_revision_below_the_first_one_is_refused() -> None:
 def test_revisions_against_real_time_are_refused() -> None:
     later, earlier = put(10, 2, "a"), put(0, 3, "b")
     reason, refused = refusal(later, earlier)
-    assert "their revisions (3, 2) put the second before" in reason
+    assert "revision 3 had returned before one with revision 2 was called" in reason
     assert refused == (earlier, later)
 
 

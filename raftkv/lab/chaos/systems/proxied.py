@@ -6,6 +6,7 @@ import shutil
 from abc import abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from math import inf
 from pathlib import Path
 from random import Random
 from typing import Generic, TypeVar
@@ -34,6 +35,9 @@ HEALING = "healing"
 
 EXIT_SECONDS = 20.0
 POLL_SECONDS = 0.1
+
+FUTILE_SEARCH_SECONDS = 0.5
+"""After a search for new processes has not found a connection's opener, there is none for this long."""
 
 MAX_UNKNOWN_CONNECTIONS = 8
 """Connections of unknown origin that a cut holds without a note, as when a killed node had just connected."""
@@ -152,6 +156,7 @@ class LocalSystem(ProxiedSystem, Generic[N]):
         self._owners: dict[int, str] = {}  # node names by pid
         self._holders: dict[int, int] | None = None  # pids by local port, in this turn of the event loop
         self._has_all_pids = False  # whether ``_owners`` was renewed in this turn
+        self._next_search = -inf  # when it may be renewed again
 
     @abstractmethod
     async def _create(self, parent: Path) -> None:
@@ -348,11 +353,14 @@ class LocalSystem(ProxiedSystem, Generic[N]):
         if self._holders is None:
             self._holders = port_holders(self._owners)
             asyncio.get_running_loop().call_soon(self._forget_holders)
-        if port not in self._holders and not self._has_all_pids:  # look for processes that are new
+        if port not in self._holders and not self._has_all_pids and self.clock() >= self._next_search:
+            # Look for processes that are new.
             trees = {node.name: node.process for node in self.by_name.values() if node.process is not None}
             self._owners = {pid: name for name, tree in trees.items() for pid in tree.pids()}
             self._owners[os.getpid()] = CLIENTS
             self._holders, self._has_all_pids = port_holders(self._owners), True
+            if port not in self._holders:
+                self._next_search = self.clock() + FUTILE_SEARCH_SECONDS
         return self._owners.get(self._holders.get(port, 0), "")
 
     def _forget_holders(self) -> None:

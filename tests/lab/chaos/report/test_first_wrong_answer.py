@@ -1,5 +1,6 @@
 """The story of each model's first wrong answer, and the lines around it, on small written histories."""
 
+import json
 from random import Random
 
 import pytest
@@ -9,11 +10,13 @@ from raftkv.lab.chaos.clients.calls import Call, history_lines
 from raftkv.lab.chaos.clients.generators import Mix, Source
 from raftkv.lab.chaos.interface import FaultRecord
 from raftkv.lab.chaos.recheck import check_again
-from raftkv.lab.chaos.record import RunVerdict
+from raftkv.lab.chaos.record import ClientOperation, RunVerdict
 from raftkv.lab.chaos.report import symptom, wording
 from raftkv.lab.chaos.report.run_dir import write_run_directory
 from raftkv.lab.chaos.report.story import story
-from raftkv.lab.checkers.history import Outcome
+from raftkv.lab.checkers import MvccKv, write_history
+from raftkv.lab.checkers import check as check_history
+from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import Finding
 from tests.lab.chaos.records import a_record, a_stale_read_record, operations
@@ -55,7 +58,9 @@ def check(tmp_path):
 
 
 def told(record):
-    return [line.strip() for line in record.facts["story"] if not line.startswith("no fault")]
+    return [
+        line.strip() for line in record.facts["story"] if not line.startswith(("no fault", "these answers"))
+    ]
 
 
 OVERLAPPING = [
@@ -201,6 +206,42 @@ def test_the_evidence_and_the_picture_blame_the_read_that_the_story_blames(check
     assert "The first wrong answer" in picture and "fits nowhere" not in picture
 
 
+def test_the_recorded_finding_names_the_storys_wrong_answer(check, tmp_path):
+    record = check("cas-register", OVERLAPPING)
+    [refused] = json.loads((tmp_path / "report.json").read_text())["findings"][0]["refused"]
+    assert (refused["process"], refused["returned"]) == (4, record.symptom.end)
+    assert record.facts["story"][-1].endswith("whatever the other requests did")
+
+
+def test_a_kv_run_gets_a_story_without_padding():
+    record, value = a_record(), "v" + "." * 900
+    history = [
+        Operation(1, 1.0, 1.1, ("put", "k", value), (2, None)),
+        Operation(2, 2.0, 2.1, ("get", "k"), (2, None)),
+    ]
+    record.faults, record.samples = [], []
+    record.operations = [
+        ClientOperation(*one[1:3], one.process, "n1", "kv", one.name, "ok") for one in history
+    ]
+    record.histories = {"mvcc-kv": list(write_history(history, MvccKv()))}
+    record.findings = [Finding("mvcc-kv", check_history(history, MvccKv()), 2)]
+    assert [line.strip() for line in story(record)[:2]] == [
+        "1.1 s  c1 asks n1 to set k to v: ok, at revision 2",
+        "2.1 s  wrong answer: c2 asks n1 to get k: ok, at revision 2, no k",
+    ]
+
+
+def test_the_picture_has_every_request_of_the_story_and_marks_only_the_wrong_one(check, tmp_path):
+    reads = [call(3, 2 + at / 1000, "read", None, 6, until=2.0005 + at / 1000) for at in range(500)]
+    check(
+        "cas-register",
+        [call(1, 0.1, "write", 5), call(2, 1, "write", 6), *reads, call(4, 2.6, "read", None, 5)],
+    )
+    drawn = page_data(tmp_path / "report.html")["wrong"]["operations"]
+    assert [one["call"] for one in drawn if one["wrong"]] == [2.6]
+    assert next(one["call"] for one in drawn if one["named"]) == 0.1
+
+
 def test_a_register_whose_answers_are_linearizable_gets_no_story():
     record = a_record()  # only the change log shows that an acknowledged write was never made
     lost = Anomaly("durability", "never written", (operations()[10],))
@@ -258,7 +299,7 @@ LOST = [call(1, 2, "add", 7), call(2, 3, "read", None, [])]
         (KILL._replace(kind="restart-rolling", ended=2.5), "1.5 s  n1 is restarted in turn, until 2.5 s"),
         (
             KILL._replace(begun=0.1, ended=0.5),
-            "no fault was active from 1.0 s on; kill-one (kill -9 of n1) had ended at 0.5 s",
+            "no fault was active from 1.0 s to 3.0 s; kill-one (kill -9 of n1) had ended at 0.5 s",
         ),
     ],
 )
@@ -281,12 +322,22 @@ def test_a_node_is_not_back_while_a_deaf_leader_is_added_to_its_cut(check):
         ("n1", "the messages of n1 to other nodes are blocked"),
     ]
     cuts = [
-        FaultRecord("partition-step", "partition", (node,), detail, at / 2, at / 2 + 0.5)
+        FaultRecord("partition-step", "partition", (node,), detail, at / 2, at / 2 + 0.5, keeps_cut=at == 4)
         for at, (node, detail) in enumerate(details, 3)
     ]
     assert [line for line in told(check("set", LOST, cuts)) if "back" in line] == [
         "2.5 s  the messages of n1 to other nodes are blocked; n3 is back"
     ]
+
+
+def test_a_run_of_an_earlier_release_gets_the_fields_that_its_texts_stand_for(check, tmp_path):
+    check("set", LOST, [FaultRecord("partition-step", "partition", ("n1",), "n1 receives nothing", 1, 2)])
+    run = json.loads((tmp_path / "run.json").read_text())
+    del run["faults_done"][0]["keeps_cut"]
+    run["reasons"] = ["the change log is incomplete, so responses were only checked against each other"]
+    (tmp_path / "run.json").write_text(json.dumps(run))
+    record = check_again(tmp_path)
+    assert record.faults[0].keeps_cut and record.facts["has_incomplete_change_log"]
 
 
 def test_the_story_opens_the_summary_and_the_report(check, tmp_path):
@@ -351,7 +402,8 @@ def test_deposed_leaders_are_counted_only_where_there_are_leaders(facts, has_rol
     record = a_record()
     record.facts |= {"reached": {"leaders deposed": 2}, **facts}
     record.samples, record.verdict = record.samples if has_roles else [], RunVerdict(verdict)
-    assert [line for line in wording.notes(record) if "deposed" in line] == lines
+    assert [line for line in wording.reached_lines(record) if "deposed" in line] == lines
+    assert not any("deposed" in line for line in wording.notes(record))
 
 
 def test_a_transaction_writes_0_only_once_a_read_has_returned_null():

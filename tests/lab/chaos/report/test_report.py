@@ -231,6 +231,7 @@ def test_the_page_explains_its_checks_and_tells_paused_from_down(tmp_path):
     ("call", "expected"),
     [
         (1.2, "kill-one (fine); kill-all (fine)"),
+        (1.95, "none; kill-one (fine) had ended 0.0 s before"),
         (2.9, "none; kill-one (fine) had ended 1.0 s before"),
         (0.1, "none"),
     ],

@@ -17,7 +17,7 @@ from raftkv.lab.chaos.recheck import check_again
 from raftkv.lab.chaos.record import RunVerdict
 from raftkv.lab.chaos.report.blind_spots import blind_spots
 from raftkv.lab.chaos.report.story import story
-from raftkv.lab.chaos.report.wording import notes
+from raftkv.lab.chaos.report.wording import notes, reached_lines
 from raftkv.lab.chaos.systems.etcd.core_rules import name_broken_rule
 from raftkv.lab.chaos.systems.maelstrom import diagram, journal
 from raftkv.lab.checkers.history import HistoryError, Outcome
@@ -51,10 +51,11 @@ def test_figure_8_is_told_in_order_in_the_summary_the_report_and_a_recheck(run, 
         "its write: ok",
         "is cut off",
         r"wrong answer: \w+ asks \w+ to read key \1",
-        "Figure 8",
+        "whatever the other requests did",
     ]
     assert re.search(".*".join(parts), " ".join(told)), told
     assert len(told) <= 14
+    assert "Figure 8" in " ".join(page_data(tmp_path / "report.html")["reasons"])
     assert "§" not in " ".join(told)  # only a broken rule cites the paper
     on_page = [f"  {line}" for line in page_data(tmp_path / "report.html")["story"]]
     assert on_page[0].startswith("  broken rule (paper §5.4.2)")
@@ -73,7 +74,7 @@ def test_json_and_junit_have_the_rule_the_story_and_the_notes(run, tmp_path, cap
     assert main(["chaos", "check", "--json", str(tmp_path)]) == 1
     (found,) = json.loads(capsys.readouterr().out)
     assert (found["broken_rule"], found["story"]) == (rule, told)
-    assert found["notes"] == suite.find("testcase/system-out").text.splitlines() == list(notes(record))
+    assert found["notes"] == suite.findtext("testcase/system-out", "").splitlines() == list(notes(record))
 
 
 def test_a_stall_of_writes_is_told_although_reads_go_on(run):
@@ -119,10 +120,10 @@ def test_a_long_story_counts_what_it_leaves_out_and_keeps_a_restart():
     record.faults = [kill, *(cut._replace(begun=time, ended=time + 1) for time in range(2, 32))]
     told = story(record)
     text = "\n".join(told)
-    assert len(told) <= 13
+    assert len(told) <= 14
     assert text.count("is cut off") + sum(map(int, re.findall(r"(\d+) cut", text))) == 30
     assert "n1 is killed; n1 is restarted" in text
-    assert told[-1].endswith('wrong answer: c3 gets the answer to its read: "8"')
+    assert told[-2].endswith('wrong answer: c3 gets the answer to its read: "8"')
 
 
 def test_a_keys_only_write_is_listed_even_without_a_reply():
@@ -231,7 +232,7 @@ def test_a_pass_says_that_the_majority_never_served(run):
     text = "\n".join(notes(record))
     assert record.verdict is not RunVerdict.FAILED
     assert "the majority served nothing" in text
-    assert "leaders deposed: 0" in text
+    assert "leaders deposed: 0" in " ".join(reached_lines(record))
 
 
 def test_one_good_failover_does_not_hide_a_long_outage(run):
@@ -263,6 +264,12 @@ def test_a_pass_names_the_flag_that_turned_the_sequences_off(flags, words, run):
     text = "\n".join(notes(record))
     assert (f"{words} turns off the sequences" in text, record.facts["steps"]) == (True, [])
     assert ("leave out --nemesis-interval" in text) == ("nemesis_interval" in flags)
+
+
+def test_a_pass_says_how_many_operations_it_checked(tmp_path):
+    record = a_record()
+    record.verdict = RunVerdict.PASSED
+    assert "; 41 operations checked, " in next(verdict_lines(record, tmp_path))
 
 
 def test_a_core_that_passes_is_sent_to_the_simulator():

@@ -242,7 +242,9 @@ async def test_a_connection_to_an_extra_port_is_noted_only_if_it_crosses_a_cut(t
     try:
         notes = []
         for link in (("n2", "n3"), (CLIENTS, "n1"), ("n1", "n3")):
-            parts.system.block([link])()  # it raises if the fault does not count
+            undo = parts.system.block([link])
+            parts.system.network.link(*link).counters.held += 1
+            assert bool(undo()) == (link != ("n1", "n3"))  # a cut without effects does not count
             parts.clients.conclude(record := Record({}))
             notes.append(record.facts.get("notes", []))
     finally:

@@ -143,9 +143,12 @@ async def test_an_answer_from_a_stopped_node_fails_the_fault(kind, word, tmp_pat
 
 async def test_connections_that_arrive_together_share_the_search_for_their_processes(tmp_path, monkeypatch):
     cluster = CustomCluster(Adapter(f"{__name__}:Elsewhere"), 3, tmp_path, Random(0))
+    cluster.clock = lambda: 0.0
     monkeypatch.setattr("raftkv.lab.chaos.systems.proxied.port_holders", search := Mock(return_value={}))
     assert {cluster.network.identify(0, port) for port in range(1, 20)} == {""}
     assert search.call_count == 2
+    await asyncio.sleep(0)
+    assert (cluster.network.identify(0, 19), search.call_count) == ("", 3)  # no new search for processes
     await asyncio.sleep(0)
     search.return_value = {20: os.getpid()}
     assert cluster.network.identify(0, 20) == CLIENTS
@@ -160,14 +163,16 @@ async def test_a_connection_that_avoids_the_proxy_fails_the_partition(tmp_path):
                     await asyncio.sleep(0.01)
 
 
-async def test_traffic_of_an_unknown_process_fails_the_partition(tmp_path):
-    async with running("Elsewhere", tmp_path) as cluster:
-        first, second, _ = cluster.views.values()
-        async with serving(first), serving(second, first.peer_address[1]):
-            undo, counters = cluster.block([("n2", "n1")]), cluster.network.link("", "n1").counters
-            await until(lambda: counters.chunks > 10)
-            with pytest.raises(FaultFailed, match="connections that no node's process had opened"):
-                undo()
+async def test_a_cut_holds_a_message_whose_sender_has_closed_its_connection(tmp_path):
+    async with running("Elsewhere", tmp_path) as cluster, serving(first := cluster.views["n1"]):
+        undo, counters = cluster.block([("n2", "n1")]), cluster.network.link("", "n1").counters
+        for _ in range(10):  # all before the proxy can look for their owner
+            with socket.create_connection(first.peer_address) as connection:
+                connection.sendall(b"x")
+        await until(lambda: counters.held + counters.passed >= 10)
+        assert counters.passed == 0
+        assert dict(undo())["bytes held"] == 10
+        assert cluster.had_wider_cuts
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -11,7 +12,8 @@ from raftkv.lab.rafttest.cluster import LongestTimeouts
 from raftkv.lab.sim.report.timeline import RunTimeline, Swimlane, record_timeline, write_page
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Scenario, parse_scenario
-from raftkv.raft import Consensus, Entry, EntryKind, HardState, Message, bootstrap_entry, make_core
+from raftkv.lab.sim.world.world import World
+from raftkv.raft import Consensus, Entry, EntryKind, HardState, Message, ReadState, bootstrap_entry, make_core
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import AppendEntries, Heartbeat
 from raftkv.viewer import render
@@ -233,21 +235,52 @@ class ForgetsToApply(Raft):
         """Do nothing."""
 
 
-def test_failed_final_check_is_a_step_without_a_member() -> None:
+def test_a_failed_check_is_a_step_at_its_time_with_its_member_and_entry() -> None:
     result, document = record_timeline(
         parse_scenario("# raftkv scenario 1\nseed 2\nheal at 3 with n1 n2 n3"), ForgetsToApply
     )
     assert result.check == "liveness of replication"
     step = document["steps"][document["failure"]["step"]]
     assert document["failure"] == {
-        "step": len(document["steps"]) - 1,
+        "step": document["steps"].index(step),
+        "lane": step["lane"],
+        "index": result.facts.log_index,
         "check": "liveness of replication",
         "headline": "A healthy member stopped catching up with its leader's log.",
         "rule": "",
         "source": "",
         "detail": result.detail,
     }
-    assert (step["t"], step["lane"]) == (document["end"], None)
+    assert (step["t"], step["lane"] + 1) == (round(result.failed_at, 6), *result.facts.members)
+
+
+class ReadsLocally(Raft):
+    """A core that serves reads without asking the leader."""
+
+    def read_index(self, context: int) -> None:
+        self._read_states += [ReadState(context, self.commit_index)]
+
+
+def test_the_page_opens_at_the_first_wrong_answer_and_marks_it() -> None:
+    script = """# raftkv scenario 1
+nodes 3
+seed 7
+at 3 cut n1>n3 n3>n1 n2>n3 n3>n2 for 9
+at 8 c1 via n1 put k1 v1
+at 9 c2 via n3 get k1
+at 10 c1 via n1 put k1 v2
+at 11 c3 via n3 get k1
+heal at 13 with n1 n2 n3
+"""
+    scenario = parse_scenario(script)
+    # Without the checks of single steps, only the history shows the stale reads.
+    with patch("raftkv.lab.sim.run.STEP_CHECKS", ()), patch.object(World, "fail"):
+        result, document = record_timeline(scenario, ReadsLocally)
+    [wrong] = [one for one in document["operations"] if one.get("wrong")]
+    step = document["steps"][document["failure"]["step"]]
+    assert (result.check, wrong["client"]) == ("linearizability", "c2")
+    assert (step["t"], step["lane"]) == (wrong["end"], wrong["lane"]) == (round(result.failed_at, 6), 2)
+    assert [one["t"] for one in document["steps"]] == sorted(one["t"] for one in document["steps"])
 
 
 class Stumbles(Raft):
