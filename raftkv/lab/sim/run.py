@@ -17,6 +17,8 @@ from typing import Any, TypeVar
 from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.checkers.history import HistoryError
 from raftkv.lab.checkers.verdict import Validity
+from raftkv.lab.invariants.ledger import Step
+from raftkv.lab.invariants.rules import Violation
 from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.api.workload import ApiWorkload
 from raftkv.lab.sim.checks import damaged_copies, final
@@ -178,6 +180,17 @@ def _blaming_first_wrong_answers(workload: Workload, truth: ChangeHistory) -> li
     return findings
 
 
+class _Violations(Listener):
+    """When each invariant was first violated. Its check fails a moment later, when the member has stopped."""
+
+    def __init__(self, world: World) -> None:
+        self._loop = world.loop
+        self.times: dict[str, float] = {}  # by the name of the check
+
+    def violated(self, step: Step, violation: Violation) -> None:
+        self.times.setdefault(f"rule {violation.rule.name}", self._loop.now)
+
+
 class _Run:
     def __init__(self, world: World, make: CoreFactory, on_world: Callable[[World], object]) -> None:
         self.world, self.loop = world, world.loop
@@ -195,9 +208,9 @@ class _Run:
             raise scenario.error_at("heal", cause)
         self.coverage = Coverage(world)
         self.snapshots = final.SnapshotRecorder(world)
-        self._lost_offers = LostOffers(world)
+        self._lost_offers, self._violations = LostOffers(world), _Violations(world)
         self._liveness_seconds = LIVENESS_SECONDS
-        for listener in (self._lost_offers, *self._listeners(make)):
+        for listener in (self._lost_offers, self._violations, *self._listeners(make)):
             world.subscribe(listener)
         self.result = Result(scenario.seed)
         self._healed: list[Member] = []
@@ -262,7 +275,8 @@ class _Run:
         self.result.check = failure.check
         self.result.detail = failure.detail
         self.result.facts = failure.facts
-        self.result.failed_at = self.loop.now if failure.at is None else failure.at
+        noticed_at = self.loop.now if failure.at is None else failure.at
+        self.result.failed_at = self._violations.times.get(failure.check, noticed_at)
         self.result.early = self.world.healed_at is None
         self.world.events.failed()
         self._finish_result()

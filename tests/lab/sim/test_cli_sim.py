@@ -99,9 +99,9 @@ def test_failing_seed_ends_the_campaign_and_suggested_commands_work(
     script = str(tmp_path / "seed-5.txt")
     assert main(["sim", "replay", script, "--core", BROKEN]) == 1
     assert f"  check: {CHECK}, at " in capsys.readouterr().out
-    assert main(["sim", "replay", script]) == 0
+    assert main(["sim", "replay", script]) == 7
     output, errors = capsys.readouterr()
-    assert "passed: digest " in output and errors.endswith(f"add: --core {BROKEN}\n")
+    assert "is inconclusive" in output and errors.endswith(f"add: --core {BROKEN}\n")
 
 
 SCHEDULE = "# raftkv schedule 1\n{}\ncluster 1 chance 0\n"
@@ -123,9 +123,10 @@ SCHEDULE = "# raftkv schedule 1\n{}\ncluster 1 chance 0\n"
 )
 def test_replay_gives_the_flag_that_a_script_was_shrunk_with(comment, given, advised, encoding, capsys):
     Path("bug.txt").write_text(SCHEDULE.format(comment), encoding=encoding, newline="\r\n")
-    assert main(["sim", "replay", "bug.txt", "--json", *given]) == 0
+    code, verdict = (7, "inconclusive") if "--core" in advised else (0, "pass")
+    assert main(["sim", "replay", "bug.txt", "--json", *given]) == code
     output, errors = capsys.readouterr()
-    assert json.loads(output)["verdict"] == "pass"
+    assert json.loads(output)["verdict"] == verdict
     assert errors.rpartition("add: ")[2].strip() == advised
 
 
@@ -351,7 +352,8 @@ def answer_with(twist: str, directory: Path) -> str:
 def test_a_witness_is_not_expected_to_lead(tmp_path: Path) -> None:
     script, core = tmp_path / "run.txt", answer_with("witness", tmp_path)
     script.write_text(  # of the two members that are healed, only the witness has the whole log
-        "# raftkv scenario 1\nnodes 3\nseed 2\nat 0.1 kill n2\nat 6 c1 via n1 put k1 v\nheal at 8 with n2 n3\n"
+        "# raftkv scenario 1\nnodes 3\nseed 2\nat 0.1 kill n2\n"
+        "at 6 c1 via n1 put k1 v\nheal at 8 with n2 n3\n"
     )
     assert main(["sim", "replay", str(script), "--core", core]) == 0
     assert main(["sim", "run", "--seeds", "1..3", "--jobs", "1", "--core", core]) == 0

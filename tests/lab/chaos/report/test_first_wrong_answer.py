@@ -217,7 +217,7 @@ def test_a_kv_run_gets_a_story_without_padding():
     record, value = a_record(), "v" + "." * 900
     history = [
         Operation(1, 1.0, 1.1, ("put", "k", value), (2, None)),
-        Operation(2, 2.0, 2.1, ("get", "k"), (2, None)),
+        Operation(2, 2.0, 2.1, ("get", "k"), (1, None)),
     ]
     record.faults, record.samples = [], []
     record.operations = [
@@ -227,7 +227,7 @@ def test_a_kv_run_gets_a_story_without_padding():
     record.findings = [Finding("mvcc-kv", check_history(history, MvccKv()), 2)]
     assert [line.strip() for line in story(record)[:2]] == [
         "1.1 s  c1 asks n1 to set k to v: ok, at revision 2",
-        "2.1 s  wrong answer: c2 asks n1 to get k: ok, at revision 2, no k",
+        "2.1 s  wrong answer: c2 asks n1 to get k: ok, at revision 1, no k",
     ]
 
 

@@ -8,10 +8,13 @@ import pytest
 
 from raftkv.lab.invariants.ledger import Event, Received, Started, Step, Ticked
 from raftkv.lab.invariants.rules import RULES, Violation, at_index
+from raftkv.lab.mutants.catalogue import mutant_named
+from raftkv.lab.mutants.mutant import installed
 from raftkv.lab.rafttest.cluster import LongestTimeouts
 from raftkv.lab.sim.report.timeline import RunTimeline, Swimlane, record_timeline, write_page
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Scenario, parse_scenario
+from raftkv.lab.sim.search.campaign import Job
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import Consensus, Entry, EntryKind, HardState, Message, ReadState, bootstrap_entry, make_core
 from raftkv.raft.core import Raft
@@ -254,6 +257,14 @@ def test_a_failed_check_is_a_step_at_its_time_with_its_member_and_entry() -> Non
     assert (step["t"], step["lane"] + 1) == (round(result.failed_at, 6), *result.facts.members)
 
 
+@pytest.mark.parametrize("mutant", ["E2", "E11"])
+def test_a_violation_has_one_time_although_its_member_stops_later(mutant: str) -> None:
+    with installed(mutant_named(mutant)):
+        runs = (record_timeline(Job("kv").scenario(seed)) for seed in range(60))
+        result, document = next(run for run in runs if not run[0].passed)
+    assert document["steps"][document["failure"]["step"]]["t"] == round(result.failed_at, 6)
+
+
 class ReadsLocally(Raft):
     """A core that serves reads without asking the leader."""
 
@@ -261,25 +272,30 @@ class ReadsLocally(Raft):
         self._read_states += [ReadState(context, self.commit_index)]
 
 
-def test_the_page_opens_at_the_first_wrong_answer_and_marks_it() -> None:
-    script = """# raftkv scenario 1
+STALE_READS = """# raftkv scenario 1
 nodes 3
 seed 7
-at 3 cut n1>n3 n3>n1 n2>n3 n3>n2 for 9
-at 8 c1 via n1 put k1 v1
-at 9 c2 via n3 get k1
-at 10 c1 via n1 put k1 v2
-at 11 c3 via n3 get k1
+at 7.9 cut {0}>{1} {0}>{2} {1}>{0} {2}>{0} for 2
+at 8 c1 via {1} put k1 v1
+at 8.1 c2 via {0} get k1
+at 8.2 c1 via {1} put k1 v2
+at 8.3 c3 via {0} get k1
 heal at 13 with n1 n2 n3
 """
-    scenario = parse_scenario(script)
+
+
+def test_the_page_opens_at_the_first_wrong_answer_and_marks_it() -> None:
+    # The member that is cut off must be a follower, as one of n2 and n3 is.
+    scripts = (STALE_READS.format(*members) for members in (("n2", "n1", "n3"), ("n3", "n1", "n2")))
     # Without the checks of single steps, only the history shows the stale reads.
     with patch("raftkv.lab.sim.run.STEP_CHECKS", ()), patch.object(World, "fail"):
-        result, document = record_timeline(scenario, ReadsLocally)
+        runs = (record_timeline(parse_scenario(script), ReadsLocally) for script in scripts)
+        result, document = next(run for run in runs if not run[0].passed)
     [wrong] = [one for one in document["operations"] if one.get("wrong")]
     step = document["steps"][document["failure"]["step"]]
     assert (result.check, wrong["client"]) == ("linearizability", "c2")
-    assert (step["t"], step["lane"]) == (wrong["end"], wrong["lane"]) == (round(result.failed_at, 6), 2)
+    assert (step["t"], step["lane"]) == (wrong["end"], wrong["lane"])
+    assert step["t"] == round(result.failed_at, 6)
     assert [one["t"] for one in document["steps"]] == sorted(one["t"] for one in document["steps"])
 
 
