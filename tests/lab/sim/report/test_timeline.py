@@ -2,7 +2,6 @@
 
 from pathlib import Path
 from typing import Any
-from unittest.mock import patch
 
 import pytest
 
@@ -15,10 +14,11 @@ from raftkv.lab.sim.report.timeline import RunTimeline, Swimlane, record_timelin
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Scenario, parse_scenario
 from raftkv.lab.sim.search.campaign import Job
-from raftkv.lab.sim.world.world import World
-from raftkv.raft import Consensus, Entry, EntryKind, HardState, Message, ReadState, bootstrap_entry, make_core
+from raftkv.lab.workloads import kv
+from raftkv.raft import Consensus, Entry, EntryKind, HardState, Message, bootstrap_entry, make_core
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import AppendEntries, Heartbeat
+from raftkv.schema.kv import RangeRequest
 from raftkv.viewer import render
 from tests.lab.sim.cluster import light
 from tests.viewer.replay import states_after
@@ -265,32 +265,27 @@ def test_a_violation_has_one_time_although_its_member_stops_later(mutant: str) -
     assert document["steps"][document["failure"]["step"]]["t"] == round(result.failed_at, 6)
 
 
-class ReadsLocally(Raft):
-    """A core that serves reads without asking the leader."""
-
-    def read_index(self, context: int) -> None:
-        self._read_states += [ReadState(context, self.commit_index)]
-
-
 STALE_READS = """# raftkv scenario 1
 nodes 3
 seed 7
-at 7.9 cut {0}>{1} {0}>{2} {1}>{0} {2}>{0} for 2
-at 8 c1 via {1} put k1 v1
-at 8.1 c2 via {0} get k1
-at 8.2 c1 via {1} put k1 v2
-at 8.3 c3 via {0} get k1
+at 7.9 cut n3>n1 n3>n2 n1>n3 n2>n3 for 2
+at 8 c1 via n1 put k1 v1
+at 8.1 c2 via n3 get k1
+at 8.2 c1 via n1 put k1 v2
+at 8.3 c3 via n3 get k1
 heal at 13 with n1 n2 n3
 """
 
 
-def test_the_page_opens_at_the_first_wrong_answer_and_marks_it() -> None:
-    # The member that is cut off must be a follower, as one of n2 and n3 is.
-    scripts = (STALE_READS.format(*members) for members in (("n2", "n1", "n3"), ("n3", "n1", "n2")))
-    # Without the checks of single steps, only the history shows the stale reads.
-    with patch("raftkv.lab.sim.run.STEP_CHECKS", ()), patch.object(World, "fail"):
-        runs = (record_timeline(parse_scenario(script), ReadsLocally) for script in scripts)
-        result, document = next(run for run in runs if not run[0].passed)
+def test_the_page_opens_at_the_first_wrong_answer_and_marks_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    to_message = kv.to_message
+
+    def reading_locally(request: Any) -> Any:
+        is_get = request == ("get", "k1")
+        return RangeRequest(key=b"k1", serializable=True) if is_get else to_message(request)
+
+    monkeypatch.setattr(kv, "to_message", reading_locally)
+    result, document = record_timeline(parse_scenario(STALE_READS))
     [wrong] = [one for one in document["operations"] if one.get("wrong")]
     step = document["steps"][document["failure"]["step"]]
     assert (result.check, wrong["client"]) == ("linearizability", "c2")
