@@ -144,6 +144,16 @@ def test_a_failing_answer_stops_the_run_and_names_its_line(body, detail):
     assert played[-1]["violations"][-1]["source"] == "ex06_commit.py:6 committed_up_to"
 
 
+@pytest.mark.parametrize("twist", ["witness", "weighted_votes"])
+def test_a_right_answer_to_a_twist_is_judged_by_its_own_rules(twist):
+    core = {"number": 14, "twist": twist, "source": lessons()[14].twisted(twist).answer}
+    played = frames(
+        ["cluster 4", "timeout n4", "partition n1 n2 | n3 n4", *["timeout n1; stabilize"] * 2], core
+    )
+    assert "n1 becomes leader" in " ".join(news(played)) or twist == "witness"
+    assert (played[-1]["violations"], played[-1]["stopped"]) == ([], False)
+
+
 def test_an_answer_that_does_not_load_is_refused():
     assert (
         "your code cannot run" in json.loads(call("play", json.dumps([answer(6, "("), ELECTED, {}])))["error"]

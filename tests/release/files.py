@@ -523,7 +523,15 @@ def read_chaos_story(directory):
     summary = run(directory, "chaos", "check", "run", exit_codes=(1,))
     (result,) = json.loads(run(directory, "chaos", "check", "run", "--json", exit_codes=(1,)))
     kept = json.loads((directory / "run/run.json").read_text(encoding="utf-8"))
-    told = [line for line in stored["story"] if line in summary]
+    page = (directory / "run/report.html").read_text(encoding="ascii")
+
+    def is_in_report(line):
+        """Up to release 0.9.8 a story ended with a line on the steps, which only the report has now."""
+        return line.startswith(("the step ", "the harness's steps")) and all(
+            name in page for name in re.findall(r'"(.*?)"', line)
+        )
+
+    told = [line for line in stored["story"] if line in summary or is_in_report(line)]
     assert told
     return {
         "verdict": result["verdict"],

@@ -15,6 +15,7 @@ from raftkv.classroom.exercise import lessons
 from raftkv.errors import ConfigError
 
 if TYPE_CHECKING:
+    from raftkv.classroom.exercises.ex14_cluster.twists import TwistedCore
     from raftkv.classroom.site.playground import Playground
     from raftkv.lab.rafttest.cluster import CoreMaker
 
@@ -171,7 +172,8 @@ def _playground(core: CoreChoice, first: str) -> "Playground":
     code = answer if isinstance(answer, Card) else rules.code_of(answer)
     if isinstance(code, Card):
         raise ConfigError(f"your code cannot run ({code.place}): {code.detail}")
-    return Playground(Core("my code", cast("CoreMaker", code)), first, path)
+    twist_rules = cast("TwistedCore", rules).observer().rules if lesson.twist else ()
+    return Playground(Core("my code", cast("CoreMaker", code)), first, path, twist_rules)
 
 
 CALLS: dict[str, Callable[..., Any]] = {

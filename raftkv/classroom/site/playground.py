@@ -23,7 +23,7 @@ from raftkv.classroom.site.cores import Core, state_text
 from raftkv.errors import ConfigError
 from raftkv.lab.invariants.ledger import Ledger, Step
 from raftkv.lab.invariants.rules import RULES, Observer, Rule, Violation
-from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreCluster, Impossible, parts_of
+from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreCluster, Impossible, NotLive, parts_of
 from raftkv.lab.rafttest.describe import describe_entries, describe_snapshot, name
 from raftkv.lab.rafttest.script import Interpreter
 from raftkv.lab.sim.report.script_timeline import ScriptTimeline
@@ -110,9 +110,14 @@ def _ticks_of(command: str) -> int:
 
 
 class Playground:
-    """A cluster that runs ``core``. ``answer`` is the student's file, if any."""
+    """A cluster that runs ``core``. ``answer`` is the student's file, if any.
 
-    def __init__(self, core: Core, first: str, answer: Path = NO_FILE) -> None:
+    ``twist_rules`` are all the invariants of that answer's twist, if it has one.
+    """
+
+    def __init__(
+        self, core: Core, first: str, answer: Path = NO_FILE, twist_rules: Sequence[Rule] = ()
+    ) -> None:
         self.script = [first]
         self.stopped = False
         """Whether a core has raised an exception. No move can follow that."""
@@ -126,10 +131,12 @@ class Playground:
         """The frame after the last move."""
         self._core = core
         self._answer = answer
+        # Under a twist, a member may be right not to stand for election.
+        self._refusals = (Impossible, NotLive) if twist_rules else (Impossible,)
         self._violations: dict[str, dict[str, Any]] = {}
         self._news: list[str] = []
         self._interpreter = Interpreter(
-            core.make, observer=lambda: Observer([self._noting(rule) for rule in RULES])
+            core.make, observer=lambda: Observer([self._noting(rule) for rule in twist_rules or RULES])
         )
         self._timeline = ScriptTimeline(self.group)
         self._reported = {"steps": 0, "messages": 0, "entries": 0}
@@ -209,7 +216,7 @@ class Playground:
                 self._news.append(ACTIONS[verb].format(*words))
             self.output += output
             self._news += filter(NEWS.match, output)
-        except Impossible as error:
+        except self._refusals as error:
             self.has_skipped = True
             self._news.append(f"{command} is not possible: {error}")
         if FIRST_COMMAND.fullmatch(command):  # it has made a new cluster

@@ -135,18 +135,6 @@ class Network:
             link.release(hold)
         self._regulate()
 
-    def unidentified(self, link_ids: Iterable[LinkId]) -> LinkHold:
-        """Return the open links over which traffic could slip past a cut of ``link_ids``.
-
-        A connection whose opener is not identified uses a link with the endpoint ``UNKNOWN``, although it may
-        really run between two nodes that are cut off. The result blocks nothing; it serves to count traffic.
-        """
-        links: list[Link] = []
-        for source, target in link_ids:
-            if CLIENTS not in (source, target):
-                links += [self.link(UNKNOWN, target), self.link(source, UNKNOWN)]
-        return LinkHold([link for link in dict.fromkeys(links) if not link.is_held])
-
     def sent_by(self, node: str) -> int:
         """Return the number of chunks that a node has sent through the proxies."""
         return sum(link.counters.sent for (source, _), link in self._links.items() if source == node)
