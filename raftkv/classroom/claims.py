@@ -1,11 +1,9 @@
 """The properties that answers are checked against, and their sections in the paper and the thesis."""
 
 import re
-import textwrap
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from raftkv.classroom.allowed_modules import ALLOWED_MODULES
 from raftkv.lab.invariants.rules import PAPER_SECTIONS, RULES, THESIS_SECTIONS, Rule
 
 
@@ -60,9 +58,6 @@ VALID_VALUES = Claim(
 NO_VERDICT = Claim("no_verdict", CONTRACT, "raftkv finishes its check without an exception of its own.")
 RETURNS = Claim("returns", CONTRACT, "Every call returns without blocking.")
 PURE = Claim("pure", CONTRACT, "A core does not read the clock, use its own randomness or do I/O.")
-ALLOWED_IMPORTS = PURE._replace(
-    text="An answer imports only its exercise's package and the modules that `raftkv learn why pure` lists."
-)
 REPEATABLE = Claim("repeatable", CONTRACT, "The same sequence of calls always has the same effects.")
 NO_BREAKPOINT = Claim("no_breakpoint", CONTRACT, "A check runs unattended, so it cannot stop in a debugger.")
 PROGRESS = Claim("progress", "§3.9", "Once all faults end, the cluster elects a leader and commits entries.")
@@ -86,12 +81,10 @@ CLAIMS = {
 }
 """The properties that all exercises share, by name."""
 
-SANDBOX_RULES = (
-    "Grading runs the whole file in a sandbox. It refuses files, threads, and the functions of os, time and\n"
-    "random, also at module level. A logging.FileHandler is allowed, and its log is discarded.\n"
-    "An answer may import its exercise's package, and these modules:\n"
-    + textwrap.fill(", ".join(ALLOWED_MODULES), width=100)
-)
+SANDBOX_RULES = """\
+Grading runs the whole file in a sandbox. Imports, your own tests and a debug switch cost nothing there.
+Its directory is empty, and a file that you write there is discarded. If an answer uses other files, a thread,
+the network or another program, the sandbox stops it, and your teacher has to decide."""
 
 REASONS = {
     NO_EXCEPTION.name: """\

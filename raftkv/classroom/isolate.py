@@ -16,7 +16,7 @@ from raftkv.classroom.answer import ENDLESS, line_of
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import NO_EXCEPTION, RETURNS
 from raftkv.classroom.exercise import Effort, Lesson
-from raftkv.classroom.sandbox_warnings import SandboxWarnings
+from raftkv.classroom.sandbox_warnings import load_with_warnings
 from raftkv.classroom.script import no_breakpoint
 from raftkv.platform import isolation
 
@@ -51,13 +51,13 @@ def verdict_and_warnings(file: Path, lesson: Lesson, effort: Effort) -> tuple[Ca
 def _check(path: Path, lesson: Lesson, effort: Effort) -> tuple[Card | None, list[str]]:
     """Load and check an answer. This runs in the child process."""
     importlib.import_module("pdb")  # import it first, so that its set_trace is disabled too
-    with no_breakpoint(), SandboxWarnings(path, lesson) as warnings:
-        answer = warnings.load()
+    with no_breakpoint():
+        answer, warnings = load_with_warnings(path)
         if isinstance(answer, Card):
             return answer, []
         card = lesson.exercise.check(answer, effort)
         if card is None:
-            return None, warnings.texts()
+            return None, warnings
         if f"[Errno {errno.EMFILE}]" in card.detail:  # the case in which the files ran out is arbitrary
             return Card(NO_EXCEPTION, OUT_OF_FILES, card.place or path.name), []
         if not card.steps:

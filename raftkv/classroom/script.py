@@ -229,8 +229,6 @@ def _raised_in(error: BaseException, answer: Path) -> str:
     frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
     frame = frames[-1]  # the one that raised it
     module = str(frame.f_globals.get("__name__"))
-    # The answer's own imports pass through ``sandbox_warnings``.
-    is_ours = module.startswith("raftkv.") and module != "raftkv.classroom.sandbox_warnings"
-    if not is_ours or frame.f_code.co_filename == str(answer):
+    if not module.startswith("raftkv.") or frame.f_code.co_filename == str(answer):
         return ""
     return f" (raised in raftkv's {frame.f_code.co_qualname}, during a call from your code)"

@@ -9,7 +9,7 @@ from raftkv.classroom.claims import SANDBOX_RULES, Claim, cite
 from raftkv.classroom.drawing import drawings, is_about_a_cluster, with_logs
 from raftkv.classroom.exercise import Effort, lessons
 from raftkv.classroom.page import page as page_of
-from raftkv.classroom.sandbox_warnings import SandboxWarnings
+from raftkv.classroom.sandbox_warnings import load_with_warnings
 from raftkv.classroom.script import no_breakpoint
 from raftkv.classroom.script_check import all_passed
 
@@ -34,9 +34,8 @@ def check_source(
     with TemporaryDirectory() as directory, no_breakpoint():
         path = Path(directory, f"{lesson.name}.py").resolve()
         path.write_text(source, encoding="utf-8", errors="replace")
-        with SandboxWarnings(path, lesson) as observed:
-            answer = observed.load()
-            card = answer if isinstance(answer, Card) else lesson.exercise.check(answer, effort)
+        answer, warnings = load_with_warnings(path)
+        card = answer if isinstance(answer, Card) else lesson.exercise.check(answer, effort)
         if card is not None and card.steps and not isinstance(answer, Card):
             card = with_logs(lesson, answer, card)
         if card is not None and page:
@@ -65,7 +64,7 @@ def check_source(
         "summary": summary(progress) if progress else "",
         "hints": list(lesson.hints_on(failure.method)),
         "diagram": is_about_a_cluster(failure),
-        "warnings": observed.texts() if card is None else [],
+        "warnings": warnings if card is None else [],
         "sandbox_rules": SANDBOX_RULES,
     }
     if page:

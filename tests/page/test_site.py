@@ -98,9 +98,9 @@ def test_wrong_answer_gets_its_report_its_line_a_hint_and_a_diagram(page):
 def test_right_answer_gets_a_warning_for_each_line_that_grading_may_refuse(page):
     modules = ", ".join(name for name in ALLOWED_MODULES if name != "pdb")
     harmless = f"import {modules}\nfor n in range(3): logging.Logger('').info(n)\n"
-    assert verdict(page, 6, f"{harmless}import csv\nos.getenv('A')\n{lessons()[6].answer}").startswith("✓")
+    assert verdict(page, 6, f"{harmless}import csv\nos.listdir('/')\n{lessons()[6].answer}").startswith("✓")
     warnings = page.locator("#result .warning")
-    expect(warnings).to_have_text([re.compile(r"\.py:3: .* csv"), re.compile(r"\.py:4: .* getenv")])
+    expect(warnings).to_have_text([re.compile(r"\.py:4: .* os\.listdir")])
     assert verdict(page, 6, harmless + lessons()[6].answer).startswith("✓")
     expect(warnings).to_have_count(0)
 
