@@ -97,20 +97,20 @@ def read_roster(path: Path) -> list[Row]:
     """Return the students of a roster. Raises ConfigError, naming the line, if it cannot be understood."""
     try:
         with path.open("rb") as file:
-            return _rows(_text(file.read(MAX_BYTES + 1)))
+            return _rows(_text(file.read(MAX_BYTES + 1), str(path)))
     except OSError as error:
         raise ConfigError(f"the roster {path} can't be read: {error.strerror}") from None
     except ValueError as error:
         raise ConfigError(f"the roster {path}: {error}") from None
 
 
-def _text(data: bytes) -> str:
+def _text(data: bytes, name: str) -> str:
     if data.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")):  # the signatures of zip (xlsx) and of xls
         raise ValueError("it is a workbook or an archive; save or export it as CSV")
     if len(data) > MAX_BYTES:
         raise ValueError(f"it is larger than {MAX_BYTES // 1_000_000} MB")
     with suppress(ValueError):
-        if "\0" not in (text := decode(data)):
+        if "\0" not in (text := decode(data, name)):
             return text
     raise ValueError("it is not text in a known encoding; save it as CSV in UTF-8")
 

@@ -126,6 +126,8 @@ def _is_zip(name: str) -> bool:
 
 
 def _decoded(name: bytes) -> str:
+    if name.isascii():  # spares the site the download of chardet
+        return name.decode()
     with suppress(ValueError):
         return decode(name)
     return name.decode(errors="replace")
@@ -173,7 +175,7 @@ def _file(parts: Parts, open_file: Callable[[], IO[bytes]]) -> Upload:
     if len(data) > MAX_BYTES:
         return upload._replace(problem=TOO_LONG)
     try:
-        source = decode_python(data)
+        source = decode_python(data, upload.path)
     except ValueError as error:
         return upload._replace(problem=str(error))
     if len(source) > MAX_CHARACTERS:

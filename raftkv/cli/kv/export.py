@@ -220,10 +220,6 @@ def import_keys(arguments: argparse.Namespace) -> int:
                 raise BadLine(f"{name}: {advice}") from None
             so_far = "; ".join(_summary(totals, overwrite=arguments.overwrite))
             raise BadLine(f"{error}. Before that: {so_far}") from None
-    if lines.first_cp1252:
-        print_stderr(
-            f"raftkv: {name}, line {lines.first_cp1252}: not UTF-8; such lines were read as Windows-1252"
-        )
     if totals.leased:
         keys = _counted(totals.leased, "key that belonged to a lease", "keys that belonged to leases")
         print_stderr(

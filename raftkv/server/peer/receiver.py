@@ -28,6 +28,7 @@ from raftkv.server.peer.handshake import (
     Refused,
     check_hello,
     read_hello,
+    refusal_headers,
 )
 from raftkv.server.peer.listener import Listener
 from raftkv.server.peer.rpc import PING_PATH, RPC_PATH, RpcServer, serve_ping
@@ -186,7 +187,9 @@ class PeerServer:
             hello, receiver = self._check_handshake(request)
         except Refused as refused:
             self._refusals.log(refused.peer, refused.reason)
-            answer = web.Response(status=refused.status, text=refused.reason)
+            answer = web.Response(
+                status=refused.status, text=refused.reason, headers=refusal_headers(refused)
+            )
             if refused.status == UPGRADE_REQUIRED:
                 answer.headers[UPGRADE_HEADER] = UPGRADE[UPGRADE_HEADER]
             answer.force_close()

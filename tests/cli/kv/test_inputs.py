@@ -95,12 +95,18 @@ def test_import_reads_added_lines(text, cli, store):
     assert cli("import", stdin=text)[1] == "0 keys written, 3 were there already\n"
 
 
-@pytest.mark.parametrize(("encoding", "end"), [*SAVED_AS, ("cp1252", "\r\n")])
-def test_import_reads_any_encoding(encoding, end, cli, store, tmp_path):
+@pytest.mark.parametrize(("encoding", "end"), SAVED_AS)
+def test_import_reads_any_unicode_encoding(encoding, end, cli, store, tmp_path):
     (tmp_path / "keys").write_bytes(EXPORT.replace("\n", end).encode(encoding))
     code, _, errors = cli("import", str(tmp_path / "keys"))
-    assert (code, store()) == (Exit.OK, STORED)
-    assert ("line 2: not UTF-8" in errors) == (encoding == "cp1252")
+    assert (code, store(), "UTF-8" in errors) == (Exit.OK, STORED, False)
+
+
+def test_import_refuses_a_code_page(cli, store, tmp_path):
+    (tmp_path / "keys").write_bytes(EXPORT.encode("cp1252"))
+    code, _, errors = cli("import", str(tmp_path / "keys"))
+    assert (code, store()) == (Exit.FAILED, {})
+    assert "line 2: not UTF-8" in errors and "iconv" in errors
 
 
 def test_import_reports_a_differing_key_and_overwrite_replaces_only_that(cli, store):
@@ -202,7 +208,7 @@ def test_an_export_truncated_anywhere_is_noticed(cli):
         ('{"key": "", "value": ""}', "line 1: the key is empty"),
         ("[\n" + CITY, "line 1: this is a JSON array"),
         ("[1]", "line 1: this is not a JSON object"),
-        (b"\x1f\x8b\x08\0", "line 1: this is a gzip archive"),
+        (b"\x1f\x8b\x08\0", "line 1: not UTF-8"),
     ],
 )
 def test_import_names_the_line_and_the_cause(text, message, cli):

@@ -198,7 +198,7 @@ class RunDirectory:
         except (FileNotFoundError, NotADirectoryError) as error:
             raise HistoryError(str(place), f"not a chaos run directory: {error.strerror}") from None
         except TextError as error:
-            raise HistoryError(f"{place}:{error.line}", error.reason) from None
+            raise HistoryError(f"{place}:{error.line}" if error.line else str(place), error.reason) from None
         except json.JSONDecodeError as error:
             raise HistoryError(f"{place}:{error.lineno}", INVALID_JSON) from None
         if not isinstance(run, dict) or run.get("format") != FORMAT:

@@ -48,7 +48,7 @@ def to_text(data: bytes, name: str) -> str:
         data = _gunzip(data, name)
     advice = "give a history in EDN or JSON, or Jepsen's log"
     try:
-        text = decode(data)
+        text = decode(data, name)
     except ValueError:
         raise HistoryError(name, f"not a text file in UTF-8, UTF-16 or cp1252; {advice}") from None
     if "\0" in text[:1000]:
