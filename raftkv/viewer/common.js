@@ -24,6 +24,13 @@ function draw(name, attributes, text, title) {
 
 const line = (x1, y1, x2, y2, kind) => draw("line", { x1, y1, x2, y2, class: kind });
 
+// After a click with the mouse, Space is the page's key again, and does not press this button once more.
+function leaveSpaceToPage(button) {
+  button.addEventListener("click", (event) => {
+    if (event.detail > 0) button.blur();
+  });
+}
+
 // Return a function that calls `write` only if its `key` has changed. A live run is repainted ten times a second.
 function onlyIfNew(write) {
   let writtenKey;

@@ -1,5 +1,7 @@
 """The screens with programs in a real browser."""
 
+import re
+
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
@@ -117,7 +119,7 @@ def test_the_editor_plays_a_failing_schedule_accepts_a_repair_and_keeps_it(page)
     page.locator("#repair-editor .cm-content").click()
     for key in ("ArrowLeft", "PageDown", "Control+End", " ", "#"):
         page.keyboard.press(key)
-    expect(page.locator("#repair-verdict")).to_be_empty()
+    expect(page.locator("#repair-verdict")).to_have_text(re.compile("^You have changed the program[^.]*.$"))
     click(page, "Back to the challenge")
     click(page, "Edit the program")
     expect(page.locator("#repair-editor .cm-line").last).to_contain_text("event.value #")
@@ -191,6 +193,7 @@ def test_the_course_ends_with_the_rules_of_part_two_and_a_program(page):
     links = page.locator("#screen-text a[href^='#learn/']")
     assert links.evaluate_all("(all) => all.map((one) => one.hash.slice('#learn/'.length))") == [*CHALLENGES]
     assert f"```python\n{page.locator('#screen-text pre').text_content()}```" in LAST_SCREEN.text
+    page.locator("#dots a").last.click()  # an address alone finishes no chapter
     click(page, "All chapters \u2192")
     expect(page.locator("#path li").last).to_have_class("done")
 

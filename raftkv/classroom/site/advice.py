@@ -8,6 +8,7 @@ from raftkv.classroom.site.moment import READ, Moment, Request
 from raftkv.classroom.site.scene import Scene
 from raftkv.lab.rafttest.describe import name
 from raftkv.raft import Role
+from raftkv.raft.quorum import majority
 
 
 def near_miss(goal: str, scene: Scene) -> str:
@@ -81,12 +82,22 @@ def dead_end(core: str, goal: str, allowed: Collection[str], scene: Scene) -> st
     if core == "counts-old-terms" and {"write", "pay"}.isdisjoint(allowed):
         reasons = [_why_settled(write, scene.moment) for write in scene.requests]
         return reasons[-1] if reasons and all(reasons) else ""
-    if core == "changes-overlap" and not scene.group.down():
-        running = scene.group.running()
-        have_same_log = len({scene.moment.servers[node].last for node in running}) == 1
-        if have_same_log and len(scene.group.members[running[0]].status.configuration.voters) < 3:
-            return "All agree that at most two members are left, which is too few for separate majorities."
+    if core == "changes-overlap" and not scene.group.down() and _are_too_few_left(scene):
+        return "At most two members are left, which is too few for separate majorities."
     return ""
+
+
+def _are_too_few_left(scene: Scene) -> bool:
+    """Return whether the newest configuration has at most two voters, and no other one can elect a leader."""
+    last = {node: scene.moment.servers[node].last for node in scene.group.running()}
+    voters = {node: scene.group.members[node].status.configuration.voters for node in last}
+    newest = voters[max(last, key=last.__getitem__)]
+
+    def can_win(node: int) -> bool:
+        votes = [voter for voter in voters[node] if voter in last and last[voter] <= last[node]]
+        return node in voters[node] and len(votes) >= majority(voters[node])
+
+    return len(newest) < 3 and not any(can_win(node) for node in last if voters[node] != newest)
 
 
 def _why_settled(write: Request, moment: Moment) -> str:

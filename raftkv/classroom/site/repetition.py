@@ -17,6 +17,9 @@ def repetition(challenge: Challenge, moves: Sequence[str]) -> dict[str, Any]:
     correct = Attempt(challenge, moves, is_correct=True)
     if challenge.goal == "write_unanswered":
         position, node = _last_answer(correct)
+    elif challenge.goal == "stale_read" and flawed.harm is not None:
+        # The runs differ at every read, but only the last move has brought a stale one.
+        position, node = correct.ends[-1], flawed.harm.node
     else:
         position, node = _divergence(flawed, correct)
     _add_client_remark(flawed, correct)

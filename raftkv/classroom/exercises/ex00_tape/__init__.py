@@ -163,7 +163,8 @@ def _check_answer(question: Question, given: object, place: str) -> Card | None:
         known = ", ".join(question.look)
         return Card(question.claim, f"{wrong[0]:.40} is not a possible answer; choose from: {known}.", place)
     line, thought = question.look[wrong[0]]
-    seen = f'"{given:.40}" is wrong. Line {line} of the trace says "{TRACE[line - 1]}".'
+    fault = "incomplete" if wrong[0] in right else "wrong"
+    seen = f'"{given:.40}" is {fault}. Line {line} of the trace says "{TRACE[line - 1]}".'
     return Card(question.claim, f"{seen} {thought}", place)
 
 

@@ -13,6 +13,17 @@ export async function fetchData(path, options) {
   return new Response(response.body.pipeThrough(new DecompressionStream("gzip"))).json();
 }
 
+// Fetch scripts before they are imported. A browser remembers a failed import until the page is reloaded, but not
+// a failed fetch.
+export async function fetchScripts(addresses) {
+  const fetchOne = async (address) => {
+    const response = await fetch(address);
+    if (!response.ok) throw new Error(`${response.status} ${response.statusText}`);
+    await response.arrayBuffer();
+  };
+  await Promise.all(addresses.map(fetchOne));
+}
+
 const fetchCourse = () => fetchData("course.bin", { cache: "no-cache" });
 
 export const loadingCourse = fetchCourse().then((course) => {

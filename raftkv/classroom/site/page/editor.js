@@ -2,7 +2,7 @@
 import { defaultKeymap, history, historyKeymap, indentWithTab } from "@codemirror/commands";
 import { python } from "@codemirror/lang-python";
 import { bracketMatching, indentOnInput, indentUnit, syntaxHighlighting } from "@codemirror/language";
-import { EditorState, StateEffect, StateField } from "@codemirror/state";
+import { EditorState, StateEffect, StateField, Transaction } from "@codemirror/state";
 import { Decoration, EditorView, highlightSpecialChars, keymap, lineNumbers } from "@codemirror/view";
 import { classHighlighter } from "@lezer/highlight";
 
@@ -33,6 +33,17 @@ const hangingIndents = EditorView.decorations.compute(["doc"], ({ doc }) => {
   return Decoration.set(marks);
 });
 
+// Return the smallest single change from one text to another, so that the caret keeps its place.
+function changeBetween(before, after) {
+  const shorter = Math.min(before.length, after.length);
+  let head = 0;
+  while (head < shorter && before[head] === after[head]) head++;
+  let tail = 0;
+  while (head + tail < shorter && before.at(-1 - tail) === after.at(-1 - tail)) tail++;
+  return { from: head, to: before.length - tail, insert: after.slice(head, after.length - tail) };
+}
+
+// `onChange` gets the text after each edit by the reader.
 export function createEditor(parent, onChange, onCheck) {
   const view = new EditorView({ parent });
   const runCheck = () => {
@@ -57,17 +68,21 @@ export function createEditor(parent, onChange, onCheck) {
       tabindex: "0",
     }),
     EditorView.updateListener.of((update) => {
-      if (update.docChanged) onChange(update.state.doc.toString());
+      const isEdit = (one) => one.docChanged && !one.annotation(Transaction.remote);
+      if (update.transactions.some(isEdit)) onChange(update.state.doc.toString());
     }),
   ];
   return {
     // Open another file, with a new undo history.
     open: (source) => view.setState(EditorState.create({ doc: source, extensions })),
-    // Replace the text in a way that can be undone. Return whether it has changed.
-    replace(source) {
-      if (source === view.state.doc.toString()) return false;
-      view.dispatch({ changes: { from: 0, to: view.state.doc.length, insert: source } });
-      return true;
+    // Show the text that is saved. Another tab's typing must not be undone from here.
+    show(source, canUndo) {
+      const [before, after] = [view.state.doc.toString(), view.state.toText(source).toString()];
+      if (before === after) return;
+      view.dispatch({
+        changes: changeBetween(before, after),
+        annotations: [Transaction.remote.of(true), Transaction.addToHistory.of(canUndo)],
+      });
     },
     mark(line) {
       const place = line && line <= view.state.doc.lines ? view.state.doc.line(line).from : null;

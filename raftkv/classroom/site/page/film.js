@@ -14,8 +14,10 @@ function kindOf(move) {
   return move.startsWith("tick") ? "tick" : "other";
 }
 
-const isIn = (flights, flight) =>
-  flights.some((other) => ["from", "to", "kind", "text"].every((key) => flight[key] === other[key]));
+export const isSameMessage = (one, other) =>
+  ["from", "to", "kind", "text"].every((key) => one[key] === other[key]);
+
+const isIn = (flights, flight) => flights.some((other) => isSameMessage(flight, other));
 
 export class Film {
   frames = [];

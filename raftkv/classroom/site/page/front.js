@@ -3,7 +3,9 @@
 import { Film } from "./film.js";
 import { progress } from "./progress.js";
 import { isPythonReady, python } from "./python.js";
-import { link, markup } from "./widgets.js";
+import { createQueue } from "./queue.js";
+import { onSaved } from "./storage.js";
+import { link, markup, notify } from "./widgets.js";
 
 const MAX_CLICKS = 16; // Python replays them all for each new one, so the next click gets a new cluster
 const SPEED = 1.7; // compared with a chapter
@@ -20,7 +22,9 @@ const ONWARD = "How does Raft do that? Find out in chapter 1, or crash another s
 function frontCluster({ film: opening, unknown, clicks: recorded }) {
   const root = at("front-cluster");
   const film = new Film(root, { onMember: click });
+  const inTurn = createQueue();
   let clicked; // the servers, in order
+  let resets = 0; // a click that still waits at Start over was meant for the old cluster
 
   function say(mood, sentence, prompt = "") {
     root.dataset.mood = mood;
@@ -35,17 +39,34 @@ function frontCluster({ film: opening, unknown, clicks: recorded }) {
     film.playTo(film.lastPosition, SPEED);
   }
 
-  async function click(server) {
-    if (clicked.length === MAX_CLICKS) reset();
-    const earlier = clicked;
-    const servers = [...earlier, server];
-    let result = recorded[servers.join()];
-    if (!result) {
-      film.show(film.lastPosition);
-      say("", "One moment.", isPythonReady() ? "" : "Further clicks need Python, which is still loading.");
-      result = await python("click", servers, unknown);
-      if (clicked !== earlier) return; // another click, or Start over, came first
-    }
+  function startOver() {
+    resets++;
+    reset();
+  }
+
+  async function resultOf(servers) {
+    if (recorded[servers.join()]) return recorded[servers.join()];
+    film.show(film.lastPosition);
+    say("", "One moment.", isPythonReady() ? "" : "Further clicks need Python, which is still loading.");
+    return python("click", servers, unknown);
+  }
+
+  function click(server) {
+    const resetsBefore = resets;
+    inTurn(async () => {
+      if (resets !== resetsBefore) return;
+      if (clicked.length === MAX_CLICKS) reset();
+      const servers = [...clicked, server];
+      const result = await resultOf(servers);
+      if (resets === resetsBefore) play(servers, result);
+    }).catch((error) => {
+      if (resets !== resetsBefore) return;
+      say("", "That click had no effect.");
+      notify(error.message);
+    });
+  }
+
+  async function play(servers, result) {
     clicked = servers;
     film.show(film.lastPosition);
     film.extend(result.film);
@@ -58,8 +79,8 @@ function frontCluster({ film: opening, unknown, clicks: recorded }) {
     say(result.isAnswered ? "working" : "stopped", `${result.event} ${result.outcome}`, prompt);
   }
 
-  at("front-reset").addEventListener("click", reset);
-  return { reset, stop: () => film.stop() };
+  at("front-reset").addEventListener("click", startOver);
+  return { reset: startOver, stop: () => film.stop() };
 }
 
 // Part two begins with the first chapter that has programs.
@@ -115,9 +136,12 @@ function writePath(chapters) {
 
 export function frontView({ chapters, demonstration }) {
   const cluster = frontCluster(demonstration);
+  const writePathIfNew = onlyIfNew(writePath);
+  const paint = () => writePathIfNew(JSON.stringify(progress()), chapters);
+  onSaved(paint);
   return {
     open() {
-      writePath(chapters);
+      paint();
       cluster.reset();
     },
     close: cluster.stop,

@@ -4,15 +4,17 @@
 // This file is the frame. An activity fills it for one kind of screen. It is made with `(screen, film, onChange)`,
 // writes into #learn-activity, #learn-caption and #learn-moves, and has:
 //   begin(isAtEnd), end()
-//   next        the Next button: its `label`, and perhaps `isPrimary` and `isDisabled`
+//   next        the Next button: its `label`, and perhaps `isPrimary`, `isDisabled` and `ignoresDoubleClick`
 //   forward()   what that button does; false leaves the screen. backward() is the same for Back
 //   present()   optional: what a key does in place of forward(). A presenter has no mouse, so it never waits for one
+//   onSaved(isFromAnotherTab)   optional: paints what has changed in the saved work
 import { Challenge } from "./challenge.js";
 import { addCopyButtons, colourPython } from "./code.js";
-import { reloadIfOutdated } from "./course.js";
+import { addressOf, fetchScripts, reloadIfOutdated } from "./course.js";
 import { Film } from "./film.js";
 import { noteDone, notePlace, progress } from "./progress.js";
 import { Steps, firstChoice, forgetAnswer } from "./steps.js";
+import { onSaved } from "./storage.js";
 import { button, isShortcut, link, markup, notify, showMenu } from "./widgets.js";
 
 // A screen that has only text, and can be printed.
@@ -52,7 +54,7 @@ export function learnView(course) {
       onMember: showServer,
       onMessage: showMessage,
       canCut: () => activity?.canCut ?? false,
-      onLink: (one, other) => activity.itemsFor(`${one}-${other}`)[0]?.action(),
+      onLink: cutOrRestore,
     },
     showFrame,
   );
@@ -65,6 +67,12 @@ export function learnView(course) {
     if (frame === shownFrame) return;
     shownFrame = frame;
     activity?.onFrame?.(position);
+  }
+
+  function cutOrRestore(one, other) {
+    const [item] = activity.itemsFor(`${one}-${other}`);
+    if (item) item.action();
+    else notify("No move is possible here. Undo, or start over.");
   }
 
   function showServer(name, anchor) {
@@ -215,10 +223,24 @@ export function learnView(course) {
           className: isOptional ? "optional" : "",
           ariaLabel: `Screen ${position + 1}${isOptional ? ", optional" : ""}: ${title}`,
         });
-        dot.addEventListener("click", () => notePlace(placeOf(chapter, position + 1)));
+        dot.addEventListener("click", () => noteArrival(chapter, position + 1));
         if (position + 1 === number) dot.setAttribute("aria-current", "step");
         return dot;
       }),
+    );
+  }
+
+  // The summary shows saved work: the result of the self-test, and whether the reader has finished the chapter.
+  const savedResults = () =>
+    JSON.stringify([progress().done, chapter.screens.map((one) => one.isTest && firstChoice(one)?.text)]);
+  let paintedResults;
+
+  function writeSummary() {
+    paintedResults = savedResults();
+    const isDone = progress().done.includes(chapter.name);
+    at("screen-text").replaceChildren(...summary());
+    at("learn-caption").replaceChildren(
+      isDone ? "\u2713 You have finished this chapter." : "This is the end of the chapter.",
     );
   }
 
@@ -234,13 +256,26 @@ export function learnView(course) {
 
   // ---------------------------------------------------------------- moving along the path
 
-  // Only a move along the path moves the bookmark. A link that looks something up leaves it where it is.
-  function go(to, position) {
+  // Only the reader's own way to a screen moves the bookmark, or finishes a chapter. A link that looks something
+  // up does neither.
+  function noteArrival(to, position) {
     notePlace(placeOf(to, position));
+    if (position === lastPosition(to)) noteDone(to);
+  }
+
+  function go(to, position) {
+    noteArrival(to, position);
+    location.hash = address(to, position);
+  }
+
+  // Going back finishes nothing, and does not take the bookmark into another chapter.
+  function goBack(to, position) {
+    if (progress().place.startsWith(`${to.name}/`)) notePlace(placeOf(to, position));
     location.hash = address(to, position);
   }
 
   function leave() {
+    if (lastPosition(chapter) === 1) noteDone(chapter); // no other screen leads to its end
     if (!isLast()) go(chapter, onPath(1));
     else if (neighbour(1)) go(neighbour(1), 1);
     else location.hash = isSummary() ? "#write" : "";
@@ -265,8 +300,8 @@ export function learnView(course) {
     if (!isSummary() && activity.backward()) return;
     const previous = neighbour(-1);
     arrivesBackwards = number > 1;
-    if (number > 1) go(chapter, onPath(-1));
-    else if (previous) go(previous, lastPosition(previous));
+    if (number > 1) goBack(chapter, onPath(-1));
+    else if (previous) goBack(previous, lastPosition(previous));
     else location.hash = "";
   }
 
@@ -299,10 +334,12 @@ export function learnView(course) {
   async function loadPrograms() {
     reloadIfOutdated(); // the files that come now must fit those that came with the page
     try {
+      await fetchScripts(["programs.js", "programs-film.js", "repair.js"].map(addressOf));
       ACTIVITIES.programs = await (await import("./programs.js")).load(course);
     } catch (error) {
       programsLoading = null;
       notify(`The programs did not load (${error.message}). Check the connection, and reload the page.`);
+      if (activity instanceof Loading) at("learn-activity").replaceChildren();
       return;
     }
     // If the address has just changed, its event is on its way, and opening this screen would undo it.
@@ -311,6 +348,7 @@ export function learnView(course) {
   }
 
   function open(name = "", screenAddress, part) {
+    activity = null;
     openPart = part;
     chapter = chapters.find((one) => [one.name, encodeURIComponent(one.name)].includes(name));
     if (!chapter && name) {
@@ -320,7 +358,6 @@ export function learnView(course) {
     number = positionOf(screenAddress);
     history.replaceState(null, "", address(chapter, number));
     if (!progress().place) notePlace(placeOf(chapter, number));
-    if (isLast()) noteDone(chapter);
 
     const screen = chapter.screens[number - 1] ?? summaryScreen();
     const Activity = ACTIVITIES[screen.kind] ?? Loading;
@@ -334,9 +371,10 @@ export function learnView(course) {
     at("screen-title").textContent = screen.title;
     at("screen-title").className = screen.isOptional ? "optional" : "";
     at("screen-text").hidden = false;
-    at("screen-text").replaceChildren(...(isSummary() ? summary() : [markup("div", "", screen.text)]));
+    at("screen-text").replaceChildren(markup("div", "", screen.text ?? ""));
     for (const id of ["activity", "moves", "caption"]) at(`learn-${id}`).replaceChildren();
     at("learn-cluster").dataset.mood = "";
+    at("learn-cluster").setAttribute("aria-busy", false);
     at("flaw").textContent = screen.flaw ? `Flaw: ${screen.flaw}` : "";
     writeNotes(screen, part === "notes");
     colourPython(at("lesson"));
@@ -344,15 +382,22 @@ export function learnView(course) {
     writeDots();
     activity = new Activity(screen, film, writeNext);
     activity.begin(arrivesBackwards || isSummary());
-    if (isSummary()) at("learn-caption").replaceChildren("\u2713 You have finished this chapter.");
+    if (isSummary()) writeSummary();
     writeNext();
     arrivesBackwards = false;
     at("lesson").scrollTop = 0;
     document.querySelector("main").scrollIntoView(); // a phone has no room for the site's header
   }
 
-  at("learn-next").addEventListener("click", next);
+  onSaved((isFromAnotherTab) => {
+    activity?.onSaved?.(isFromAnotherTab);
+    if (activity && isSummary() && paintedResults !== savedResults()) writeSummary();
+  });
+  at("learn-next").addEventListener("click", (event) => {
+    if (event.detail !== 2 || !activity.next.ignoresDoubleClick) next();
+  });
   at("learn-back").addEventListener("click", back);
+  leaveSpaceToPage(at("learn-back"));
   at("words").addEventListener("click", writeWords);
   // On a phone, these two show the notes, and the rest of a challenge's text.
   for (const toggle of [at("more"), at("unfold")]) {

@@ -10,8 +10,10 @@ export function contactOf(members) {
   return leaders[0] ?? up[0] ?? members[0];
 }
 
-// `parts` are the core's features, and `command` is what a write would send.
-export function memberMoves(name, members, parts, command) {
+// `removed` says of each removed member whether it has stopped, which it does for good. `parts` are the core's
+// features, and `command` is what a write would send.
+export function memberMoves(name, members, removed, parts, command) {
+  if (removed[name]) return [];
   const member = members.find((one) => one.name === name);
   const others = members.filter((one) => one !== member && one.state).map((one) => one.name);
   const moves = [];
@@ -28,7 +30,7 @@ export function memberMoves(name, members, parts, command) {
     offer("Start", `start ${name}`);
   }
   if (others.length > 0) offer("Cut all its links", `partition ${name} | ${others.join(" ")}`);
-  if (parts.includes("membership")) {
+  if (parts.includes("membership") && !(name in removed)) {
     const contact = contactOf(members);
     const isLearner = has(contact.learners, name);
     if (isLearner) offer("Promote to voter", `change ${contact.name} promote ${name}`);

@@ -1,13 +1,17 @@
 // The playground's controls. The run is its script: every action adds a move to it, and Python runs that.
-import { Film } from "./film.js";
+// All actions wait in one queue, and each is computed at its turn.
+import { Film, isSameMessage } from "./film.js";
 import { linkTo, scriptIn } from "./link.js";
 import { addMove, contactOf, linkMove, memberMoves, messageMoves } from "./moves.js";
 import { python } from "./python.js";
+import { createQueue } from "./queue.js";
+import { onSaved } from "./storage.js";
 import { button, isShortcut, notify, showMenu } from "./widgets.js";
-import { isStarted, workOn } from "./work.js";
+import { isSaved, isStarted, workOn } from "./work.js";
 
 const MAX_MEMBERS = 9;
 const OWN_CODE = "own"; // in a link, in place of the core, when the run was on the sender's code
+const OLD_CODE = "old"; // in the list of cores, while the run is on an answer that has been edited since
 
 export function playView({ cores, exercises, invariants, scenarios }) {
   let script = [];
@@ -16,14 +20,17 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   let isOpen = false;
   let isRunning = false;
   let isStepping = false;
-  let tasks = Promise.resolve();
+  let address; // the page's address while it is that of this run
+  let askedFor; // the exercise that the address has asked for, even if its answer is not started
+  let waiting = 0; // the tasks in the queue
+  const inTurn = createQueue();
 
   const film = new Film(
     at("play-cluster"),
     {
       canCut: () => true,
       onMember: showMember,
-      onLink: (one, other, isCut) => act(linkMove(one, other, isCut, film.frame.cut)),
+      onLink: (one, other, isCut) => act(() => linkMove(one, other, isCut, film.frame.cut)),
       onMessage: showMessage,
     },
     writeNews,
@@ -32,25 +39,27 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     const violation = film.frames[position].violations.findLast((one) => one.lane !== undefined);
     return violation && { server: film.members[violation.lane].name, index: violation.index };
   };
-  const showCore = () => {
-    at("core").value = core.number ?? core;
-  };
+  const exerciseOf = (number) =>
+    exercises.find((one) => one.hasCore && String(one.number) === String(number));
   const soFar = () => script.slice(0, film.position + 1);
   const knownCore = (name) => (Object.hasOwn(cores, name) ? name : "raftkv");
 
   // ---------------------------------------------------------------- running
 
-  // Run tasks one after the other, because each starts from the script that the previous one left.
-  function enqueue(task) {
-    tasks = tasks
-      .then(task)
-      .catch((error) => {
-        isRunning = false;
-        notify(`The playground cannot continue: ${error.message}`);
-        showCore();
-      })
-      .then(paint);
-    return tasks;
+  // Run a task at its turn. Resolves to whether it has succeeded.
+  async function enqueue(task) {
+    at("play-cluster").setAttribute("aria-busy", ++waiting > 0);
+    try {
+      await inTurn(task);
+      return true;
+    } catch (error) {
+      isRunning = false;
+      if (isOpen) notify(`The playground cannot continue: ${error.message}`);
+      return false;
+    } finally {
+      at("play-cluster").setAttribute("aria-busy", --waiting > 0);
+      paint();
+    }
   }
 
   async function load(moves, chosen = core, options = {}) {
@@ -66,27 +75,42 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     paint();
   }
 
-  // Make a move now. It replaces whatever came after this moment.
-  function act(move) {
-    if (!film.frame) return;
-    const before = soFar();
+  // Make the address that of this run, so that a reload returns to it. A random run has none.
+  async function writeAddress(isRandom = address === "#play") {
+    let wanted = "#play";
+    if (core.number !== undefined) wanted = `#play/code/${core.number}`;
+    else if (!isRandom) wanted = await linkTo(core, script);
+    if (location.hash === address) history.replaceState(null, "", (address = wanted));
+  }
+
+  // Make the move that `moveOf` returns at its turn, if any. It replaces whatever came after that moment.
+  function act(moveOf) {
     enqueue(async () => {
-      await load([...before, move]);
+      if (!film.frame || film.frame.stopped) return notify("That move was not made: no cluster is running.");
+      const move = moveOf();
+      if (!move) return notify("That move was not made: after the earlier ones, it is no longer possible.");
+      const before = soFar();
+      await load([...before, move], core, { restart: film.position < film.lastPosition });
       jump(before.length);
+      await writeAddress();
     });
   }
 
   async function forward() {
+    let moved;
     await enqueue(async () => {
+      if (!film.frame) return;
       const needsMove = film.position === film.lastPosition && !film.frame.stopped;
       if (needsMove) await load(script, core, { advance: true });
+      if (at("menu").open) return;
+      if (film.position === film.lastPosition) {
+        isRunning = false;
+        return;
+      }
+      const known = film.frame.violations.length;
+      moved = film.step(Number(at("pace").value));
+      if (film.frame.violations.length > known) isRunning = false;
     });
-    if (at("menu").open) return;
-    if (film.position >= film.lastPosition) return setRunning(false);
-    const known = film.frame.violations.length;
-    const moved = film.step(Number(at("pace").value));
-    if (film.frame.violations.length > known) isRunning = false;
-    paint();
     await moved;
   }
 
@@ -99,26 +123,42 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     isStepping = false;
   }
 
-  // Run a script from its start, and show it at `position`. Without `chosen`, the core stays.
-  function begin(moves, chosen, position = Infinity) {
+  // Pause, and run a task that begins another run. Resolves to whether it has.
+  function begin(task) {
     isRunning = false;
     notify("");
-    return enqueue(async () => {
-      await load(moves, chosen, { restart: true });
-      showCore();
-      jump(position);
-    });
+    return enqueue(task);
   }
 
-  async function newRun(chosen) {
-    const seed = Math.floor(Math.random() * 1000);
-    await begin([`cluster 5 chance ${seed}`, "tick all 8"], chosen);
-    const hasStarted = at("notice").hidden;
-    await setRunning(hasStarted);
+  // Run a script from its start, and show it at `position`. An answer is taken as it is saved now.
+  async function replay(moves, coreName, position = Infinity) {
+    await load(moves, coreNamed(coreName), { restart: true });
+    jump(position);
+  }
+
+  async function replayRandom(coreName) {
+    await replay([`cluster 5 chance ${Math.floor(Math.random() * 1000)}`, "tick all 8"], coreName);
+    await writeAddress(true);
+    isRunning = true;
+  }
+
+  async function newRun() {
+    await begin(() => replayRandom(core.number ?? core));
+    setRunning(isRunning);
+  }
+
+  // Repeat the run so far on another core.
+  async function useCore(name) {
+    await begin(async () => {
+      if (!film.frame) return replayRandom(name);
+      await replay(script, name, film.position);
+      await writeAddress();
+    });
+    setRunning(isRunning);
   }
 
   function coreNamed(name) {
-    const exercise = exercises.find((one) => one.hasCore && String(one.number) === name);
+    const exercise = exerciseOf(name);
     if (!exercise) return knownCore(name);
     const { source, twist } = workOn(exercise);
     return { number: exercise.number, source, twist };
@@ -166,7 +206,7 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     at("invariants-dialog").showModal();
   }
 
-  function writeCores(own) {
+  const writeCores = onlyIfNew((own, isOld) => {
     const group = (label, options) => Object.assign(make("optgroup", "", ...options), { label });
     const named = (isFlawed) =>
       Object.entries(cores)
@@ -175,6 +215,10 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     const answers = own.map(
       (exercise) => new Option(`Use my code: exercise ${exercise.number}`, exercise.number),
     );
+    if (isOld) {
+      const text = `Exercise ${core.number} before your last edit`;
+      answers.push(Object.assign(new Option(text, OLD_CODE), { disabled: true }));
+    }
     if (answers.length === 0) {
       answers.push(Object.assign(new Option("Use my code: write some first"), { disabled: true }));
     }
@@ -183,84 +227,115 @@ export function playView({ cores, exercises, invariants, scenarios }) {
       group("Flawed: try to break these", named(true)),
       group("Yours", answers),
     );
+  });
+
+  function paintCores() {
+    const running = exerciseOf(core.number);
+    const own = exercises.filter(
+      (one) => one.hasCore && (isStarted(one) || [askedFor, running].includes(one)),
+    );
+    const isOld = Boolean(running) && !isSaved(running, core);
+    writeCores([isOld && core.number, ...own.map((one) => one.number)].join(), own, isOld);
+    const value = isOld ? OLD_CODE : String(core.number ?? core);
+    if (at("core").value !== value && waiting === 0) at("core").value = value; // a choice may wait for its turn
   }
+
+  const canAddMember = () =>
+    parts.includes("membership") && film.members.filter((member) => member.state).length < MAX_MEMBERS;
 
   let painted = {};
   function paint() {
     at("run").textContent = isRunning ? "Pause" : "Run";
+    paintCores();
     if (!film.frame) return;
     const { move, violations, held } = film.frame;
     const keys = { violations: JSON.stringify(violations), held: JSON.stringify(held) };
-    const memberCount = film.members.filter((member) => member.state).length;
     Object.assign(at("moment"), { max: film.lastPosition, value: film.position });
     at("move").textContent = `${film.position}: ${clipped(move, 28)}`;
     at("read").disabled = !parts.includes("read_index");
-    at("add-member").disabled = !parts.includes("membership") || memberCount >= MAX_MEMBERS;
+    at("add-member").disabled = !canAddMember();
     if (keys.violations !== painted.violations) writeViolations(violations);
     if (keys.held !== painted.held) at("held").replaceChildren(...held.map(releaseButton));
     painted = keys;
   }
 
-  const releaseButton = ({ kind, from, to, address }) =>
-    button(`Release ${kind} ${from} \u2192 ${to}`, () => act(`release ${address}`));
+  function releaseButton({ kind, from, to, address: label }) {
+    const moveOf = () => film.frame.held.some((one) => one.address === label) && `release ${label}`;
+    return button(`Release ${kind} ${from} \u2192 ${to}`, () => act(moveOf));
+  }
 
-  // The run is paused while the menu is open.
-  const menuItems = (moves) => moves.map(({ label, move }) => ({ label, action: () => act(move) }));
+  // Return an item for each move that `offers` returns. The run is paused while the menu is open.
+  function menuItems(offers) {
+    const moveNamed = (label) => offers().find((offer) => offer.label === label)?.move;
+    return offers().map(({ label }) => ({ label, action: () => act(() => moveNamed(label)) }));
+  }
 
   function showMember(name, anchor) {
     const command = at("command").checkValidity() ? at("command").value : "";
-    const items = menuItems(memberMoves(name, film.members, parts, command));
-    showMenu(anchor, { title: name, facts: film.picture.factsOf(name, film.frame), items });
+    const exists = () => film.members.some((member) => member.name === name);
+    const offers = () =>
+      exists() ? memberMoves(name, film.members, film.frame.removed, parts, command) : [];
+    showMenu(anchor, {
+      title: name,
+      text: name in film.frame.removed ? "It was removed from the cluster, and cannot rejoin." : "",
+      facts: film.picture.factsOf(name, film.frame),
+      items: menuItems(offers),
+    });
   }
 
   function showMessage({ flight }, anchor) {
+    // A message's address is its place on its link, which an earlier move can change.
+    const offers = () => {
+      const same = film.frame.flights.filter((one) => isSameMessage(one, flight));
+      const found = same.find((one) => one.address === flight.address) ?? same[0];
+      return found ? messageMoves(found, soFar()) : [];
+    };
     const title = `${flight.kind} from ${flight.from} to ${flight.to}`;
-    showMenu(anchor, {
-      title,
-      facts: Object.entries(flight.fields),
-      items: menuItems(messageMoves(flight, soFar())),
-    });
+    showMenu(anchor, { title, facts: Object.entries(flight.fields), items: menuItems(offers) });
   }
 
   // ---------------------------------------------------------------- input
 
   async function share() {
-    setRunning(false);
     const isOwnCode = typeof core !== "string";
     at("link").value = new URL(await linkTo(isOwnCode ? OWN_CODE : core, soFar()), location.href);
     at("shared-own").hidden = !isOwnCode;
     at("script").textContent = soFar().join("\n");
-    at("shared").showModal();
+    if (isOpen) at("shared").showModal();
     at("link").select();
   }
 
-  // Return a handler that pauses the run before it acts.
-  const paused = (action) => () => {
+  // Pause the run, and then act.
+  function whenPaused(action) {
     setRunning(false);
-    if (film.frame) action();
-  };
+    enqueue(() => film.frame && action());
+  }
+
   const CLICKS = {
     run: () => setRunning(!isRunning),
-    back: paused(() => jump(film.position - 1)),
-    forward: paused(forward),
-    share: paused(share),
-    "new-run": () => newRun(),
+    back: () => whenPaused(() => jump(film.position - 1)),
+    forward() {
+      setRunning(false);
+      forward();
+    },
+    share: () => whenPaused(share),
+    "new-run": newRun,
     "list-invariants": listInvariants,
-    heal: () => act("heal"),
-    read: () => act(`read ${contactOf(film.members).name}`),
-    "add-member": () => act(addMove(film.members)),
+    heal: () => act(() => "heal"),
+    read: () => act(() => parts.includes("read_index") && `read ${contactOf(film.members).name}`),
+    "add-member": () => act(() => canAddMember() && addMove(film.members)),
   };
   for (const [id, action] of Object.entries(CLICKS)) at(id).addEventListener("click", action);
+  for (const id of ["back", "forward"]) leaveSpaceToPage(at(id));
   at("moment").addEventListener("input", () => {
     const position = Number(at("moment").value);
-    setRunning(false);
-    if (film.frame) jump(position);
+    whenPaused(() => jump(position));
   });
-  at("core").addEventListener("change", () => useCore(coreNamed(at("core").value)));
+  at("core").addEventListener("change", () => useCore(at("core").value));
   at("write-form").addEventListener("submit", (event) => {
     event.preventDefault();
-    if (!film.frame) return;
-    act(`propose ${contactOf(film.members).name} ${at("command").value}`);
+    const command = at("command").value;
+    act(() => `propose ${contactOf(film.members).name} ${command}`);
     at("command").value = at("command")
       .value.replace(/\d+$/, (number) => Number(number) + 1)
       .slice(0, 12);
@@ -275,16 +350,26 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     action();
   });
 
-  // Repeat the run so far on another core.
-  const useCore = (chosen) => (film.frame ? begin(script, chosen, film.position) : newRun(chosen));
+  onSaved(paintCores);
+
+  // `step` is the step of the scenario's own page, if that showed every message.
+  async function openScenario({ script: moves, core: coreName, ends }, chapter, step) {
+    const movesSoFar = ends[Number(chapter) - 1] ?? 1;
+    await replay(moves, coreName, movesSoFar - 1);
+    if (!step || film.frame.step <= Number(step)) return;
+    jump(film.frames.findLastIndex((frame) => frame.step <= Number(step)));
+    if (film.frame.step < Number(step)) {
+      notify("The playground takes larger steps, so it begins shortly before the message that you saw.");
+    }
+  }
 
   async function openLink(coreName, packedScript, member) {
     const moves = await scriptIn(packedScript ?? "").catch((error) =>
       notify(`The playground cannot start: ${error.message}.`),
     );
     if (!moves) return;
-    await begin(moves, knownCore(coreName));
-    if (coreName === OWN_CODE && at("notice").hidden) {
+    await replay(moves, knownCore(coreName));
+    if (coreName === OWN_CODE) {
       notify(
         "This run was made on its sender's own code, which a link does not hold. Here the same steps run on raftkv's core, so the outcome may differ.",
       );
@@ -296,27 +381,23 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     if (anchor) isRunning = true;
   }
 
-  // Routes: nothing, `code/N`, `scenario/NAME/STEP`, or `run/CORE/SCRIPT` with an optional member to select.
-  async function open(kind, name, detail, member) {
+  // Routes: nothing, `code/N`, `scenario/NAME/CHAPTER` with an optional step, or `run/CORE/SCRIPT` with an optional
+  // member to select.
+  async function open(kind, name, detail, last) {
     isOpen = true;
-    const isAskedFor = (exercise) => kind === "code" && String(exercise.number) === name;
-    const isOffered = (exercise) =>
-      isStarted(exercise) || isAskedFor(exercise) || exercise.number === core.number;
-    writeCores(exercises.filter((exercise) => exercise.hasCore && isOffered(exercise)));
-    history.replaceState(null, "", "#play");
-    showCore();
+    address = location.hash;
+    askedFor = kind === "code" ? exerciseOf(name) : undefined;
     paint();
     if (kind === "scenario" && Object.hasOwn(scenarios, name)) {
-      const scenario = scenarios[name];
-      const movesSoFar = scenario.ends[Number(detail) - 1] ?? 1;
-      await begin(scenario.script, scenario.core, movesSoFar - 1);
+      await begin(() => openScenario(scenarios[name], detail, last));
     } else if (kind === "run") {
-      await openLink(name, detail, member);
+      await begin(() => openLink(name, detail, last));
     } else if (kind === "code" || core.number !== undefined) {
-      await useCore(coreNamed(kind === "code" ? name : String(core.number))); // the answer may have changed
+      await useCore(kind === "code" ? name : core.number); // the answer may have changed
+    } else if (!film.frame) {
+      await begin(() => film.frame || replayRandom(core));
     }
-    if (film.frame) setRunning(isRunning);
-    else if (at("notice").hidden) await newRun();
+    setRunning(isRunning);
     if (!film.frame) at("invariants").textContent = "No cluster is running. Press New run to start one.";
   }
 

@@ -2,20 +2,25 @@
 // Code, keys and values may be a reader's, so they are inserted only as text.
 import { coloured } from "./code.js";
 import { prefersStill } from "./film.js";
-import { button, markup } from "./widgets.js";
+import { button } from "./widgets.js";
 
 const FRAME_MILLISECONDS = 1100;
-
-export const box = (kind, title, html) =>
-  make("p", `box ${kind}`, make("strong", "", `${title} `), markup("span", "", html));
 
 export const captionOf = (film, position) => [
   make("span", "counter", `${position}/${film.lastPosition}`),
   make("span", "", film.frames[position].caption),
 ];
 
+// A line may wrap after a bracket or before a dot, so that a narrow screen need not break a name.
+function withBreaks(part) {
+  if (typeof part !== "string") return [part];
+  return part
+    .split(/(?<=[([{])(?![)\]}])|(?=\.\D)/)
+    .flatMap((piece, place) => (place ? [make("wbr"), piece] : [piece]));
+}
+
 function highlighted(line) {
-  const code = make("code", "", ...coloured(line || " "));
+  const code = make("code", "", ...coloured(line || " ").flatMap(withBreaks));
   code.style.setProperty("--indent", `${line.search(/\S|$/) + 2}ch`); // of a line that wraps
   return code;
 }

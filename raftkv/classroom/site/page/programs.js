@@ -1,8 +1,9 @@
 // A screen with programs. It plays steps or a challenge as part one does, in another picture, and a challenge can
 // give way to the editor. Nothing here is loaded before such a screen is opened.
+import { box } from "./challenge-panel.js";
 import { Challenge } from "./challenge.js";
 import { addressOf, fetchData } from "./course.js";
-import { ProgramFilm, box, captionOf, colourOf } from "./programs-film.js";
+import { ProgramFilm, captionOf, colourOf } from "./programs-film.js";
 import { python } from "./python.js";
 import { Repair } from "./repair.js";
 import { Steps } from "./steps.js";
@@ -60,9 +61,8 @@ class ProgramChallenge extends Challenge {
   }
 
   get next() {
-    const whose = this.attempt === this.#screen.task.solution ? "these" : "my";
-    const label = { won: "Show the repair", saved: `Repeat ${whose} moves on it` }[this.phase];
-    return label ? { label } : super.next;
+    const label = { won: "Show the repair", saved: `Repeat ${this.whose} moves on it` }[this.phase];
+    return label ? { ...super.next, label } : super.next;
   }
 
   call(name, challenge, moves) {
@@ -129,15 +129,17 @@ class Programs {
   forward = () => this.#inner.forward();
   backward = () => this.#inner.backward();
   present = () => this.#inner.present();
+  onSaved = (isFromAnotherTab) => this.#inner?.onSaved(isFromAnotherTab);
 
   begin(isAtEnd) {
-    film.onFrame = (position) => this.#inner.onFrame?.(position);
+    film.onFrame = (position) => this.#inner?.onFrame?.(position);
     if (this.#screen.task) this.#play();
     else this.#enter(new Steps(this.#screen, film, this.#onChange), isAtEnd);
   }
 
   end() {
     this.#inner?.end();
+    this.#inner = null;
     film.stop();
     film.root.replaceChildren();
   }

@@ -1,6 +1,8 @@
 // The editor of a challenge with programs. Python searches for a schedule that breaks the reader's version, and the
 // film plays it. A verdict is the result of `judge` in programs/attempts.py.
-import { box, captionOf } from "./programs-film.js";
+import { box } from "./challenge-panel.js";
+import { editorLoader } from "./editor-loader.js";
+import { captionOf } from "./programs-film.js";
 import { Interrupted, isPythonReady } from "./python.js";
 import { recall, remember } from "./storage.js";
 import { button } from "./widgets.js";
@@ -67,20 +69,17 @@ const CALLS = [
 
 const root = Object.assign(make("div"), { id: "repair-editor", hidden: true });
 root.addEventListener("keydown", (event) => event.stopPropagation()); // the arrow keys are not for the chapter
-let editor; // a promise
+let editor; // once it has loaded
 let current = null; // the Repair that has the editor
 
-function loadEditor() {
-  at("programs").after(root);
-  editor ??= import("./editor.js").then(({ createEditor }) =>
-    createEditor(
-      root,
-      (source) => current?.onEdit(source),
-      () => current?.search(),
-    ),
-  );
-  return editor;
-}
+const loadEditor = editorLoader(root, {
+  onChange: (source) => current?.save(source),
+  onCheck: () => current?.search(),
+  onLoad(loaded) {
+    editor = loaded;
+    current?.openEditor();
+  },
+});
 
 function reference(unknown) {
   const entries = CALLS.filter(([word]) => !unknown.includes(word)).flatMap(([, code, text]) => [
@@ -102,9 +101,9 @@ export class Repair {
   #call;
   #onLeave;
   #reference;
-  #source;
-  #verdict = null;
-  #isBusy = false;
+  #judged = null; // the text of the last search
+  #verdict = null; // on that text
+  #isOld = false; // whether the program has changed since
   #isWatching = false; // the failing run, in place of the editor
 
   constructor(screen, film, call, onLeave) {
@@ -119,14 +118,26 @@ export class Repair {
     return this.#screen.task.challenge.setup.source;
   }
 
-  async begin() {
+  get #source() {
     const saved = recall(`repair ${this.#screen.id}`);
-    this.#source = typeof saved === "string" ? saved : this.#original;
+    return typeof saved === "string" ? saved : this.#original;
+  }
+
+  get #isBusy() {
+    return this.#judged !== null && !this.#verdict;
+  }
+
+  begin() {
     current = this;
-    const loading = loadEditor();
+    at("programs").after(root);
     this.#write();
-    (await loading).open(this.#source);
-    if (current === this) root.querySelector(".cm-content").focus();
+    if (editor) this.openEditor();
+    else loadEditor();
+  }
+
+  openEditor() {
+    editor.open(this.#source);
+    root.querySelector(".cm-content").focus();
   }
 
   end() {
@@ -151,11 +162,14 @@ export class Repair {
     return true;
   }
 
-  onEdit(source) {
-    this.#source = source;
+  save(source) {
     remember(`repair ${this.#screen.id}`, source);
-    if (this.#verdict?.verdict !== "holds") return; // a failure stays in view while it is repaired
-    this.#verdict = null;
+  }
+
+  onSaved(isFromAnotherTab) {
+    editor?.show(this.#source, !isFromAnotherTab);
+    if (this.#judged === null || this.#isOld === (this.#source !== this.#judged)) return;
+    this.#isOld = !this.#isOld;
     this.#write();
   }
 
@@ -165,9 +179,10 @@ export class Repair {
   }
 
   async search() {
-    if (this.#isBusy) return;
     const source = this.#source;
-    this.#isBusy = true;
+    if (this.#isBusy && !this.#isOld) return;
+    this.#judged = source;
+    this.#isOld = false;
     this.#verdict = null;
     this.#write();
     const verdict = await this.#call("judge", this.#screen.task.challenge, source).catch((error) => {
@@ -175,11 +190,10 @@ export class Repair {
       const text = isStuck ? "It computes for ever, without an await." : `Python stopped: ${error.message}`;
       return { verdict: "invalid", text, line: 0, run: null };
     });
-    this.#isBusy = false;
-    if (current !== this) return;
-    if (source === this.#source) this.#verdict = verdict;
-    (await editor).mark(this.#verdict?.line);
-    if (this.#verdict?.verdict === "broken") this.#watch();
+    if (current !== this || source !== this.#judged) return;
+    this.#verdict = verdict;
+    editor?.mark(this.#isOld ? null : verdict.line);
+    if (verdict.verdict === "broken" && !this.#isOld) this.#watch();
     else this.#write();
     at("learn-activity").querySelector("[role=status]").scrollIntoView({ block: "nearest" });
   }
@@ -195,7 +209,7 @@ export class Repair {
     this.#film.stop();
     this.#isWatching = false;
     this.#write();
-    root.querySelector(".cm-content").focus();
+    root.querySelector(".cm-content")?.focus();
   }
 
   #write() {
@@ -225,6 +239,9 @@ export class Repair {
   #verdictBox() {
     const found = Object.assign(make("div"), { id: "repair-verdict", role: "status" });
     if (!this.#verdict) return found;
+    if (this.#isOld)
+      found.append(make("p", "small", "You have changed the program since this search began."));
+    if (this.#isOld && this.#verdict.verdict === "holds") return found; // a failure stays in view during the repair
     const [kind, title] = TITLES[this.#verdict.verdict];
     found.dataset.verdict = this.#verdict.verdict;
     found.append(make("p", `box ${kind}`, make("strong", "", `${title} `), this.#verdict.text));
@@ -240,9 +257,9 @@ export class Repair {
       button("Try to break it", () => this.search(), "primary"),
       { title: "Ctrl-Enter" },
     );
-    search.setAttribute("aria-disabled", this.#isBusy);
-    const reset = button("Reset", async () => {
-      if (confirm("Replace your program with the starting one?")) (await editor).replace(this.#original);
+    search.setAttribute("aria-disabled", this.#isBusy && !this.#isOld);
+    const reset = button("Reset", () => {
+      if (confirm("Replace your program with the starting one?")) this.save(this.#original);
     });
     return [search, ...(this.#verdict?.run ? [watch] : []), make("span", "grow"), reset, leave];
   }

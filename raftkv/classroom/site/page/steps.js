@@ -11,6 +11,8 @@ export function firstChoice(screen) {
   return screen.choices[first ?? answer];
 }
 
+const savedChoice = (screen) => screen.choices[workOn(screen, versionOf(screen)).answer];
+
 export const forgetAnswer = (screen) => noteWork(screen, versionOf(screen), {});
 
 export class Steps {
@@ -18,7 +20,8 @@ export class Steps {
   #film;
   #onChange;
   #count = 0; // the steps that have been played
-  #chosen; // the reader's answer
+  #answer; // the reader's answer, as it is saved
+  #chosen; // that answer, or the one that is revealed
   #isRevealed = false; // whether a presenter has shown the right answer without choosing one
 
   constructor(screen, film, onChange) {
@@ -46,13 +49,21 @@ export class Steps {
   }
 
   begin(isAtEnd) {
-    this.#chosen = this.#screen.choices[workOn(this.#screen, versionOf(this.#screen)).answer];
+    this.#answer = this.#chosen = savedChoice(this.#screen);
     this.#film.markOf = (position) => this.#run.steps.find((step) => step.end === position)?.mark;
     this.#load(isAtEnd);
     this.#writeQuestion();
   }
 
   end() {}
+
+  onSaved(isFromAnotherTab) {
+    if (this.#answer === savedChoice(this.#screen)) return;
+    this.#answer = savedChoice(this.#screen);
+    if (!isFromAnotherTab) return; // the click goes on to show it
+    this.#isRevealed = false;
+    this.begin(false);
+  }
 
   #load(isAtEnd) {
     const { film: recording, steps } = this.#run;

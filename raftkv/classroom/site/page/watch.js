@@ -14,8 +14,9 @@ export function watchView({ chapters, scenarios }) {
     location.hash = `watch/${choice.value}`;
   });
   at("take-over").addEventListener("click", () => {
-    const step = frame.contentDocument.body.dataset.chapter ?? 1;
-    location.hash = `play/scenario/${shown}/${step}`;
+    const { chapter = 1, step = "" } = frame.contentDocument.body.dataset;
+    const showsEveryMessage = frame.contentDocument.getElementById("detail")?.checked;
+    location.hash = `play/scenario/${shown}/${chapter}${showsEveryMessage ? `/${step}` : ""}`;
   });
   frame.addEventListener("load", () => {
     if (document.activeElement !== choice) frame.focus();

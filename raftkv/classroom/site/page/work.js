@@ -1,13 +1,15 @@
 // The student's work in the browser's storage, and its download and upload.
-import { fromBase64, toBase64 } from "./link.js";
+import { toBase64 } from "./link.js";
 import { python } from "./python.js";
-import { isAtRisk, recall, remember } from "./storage.js";
+import { namesAtRisk, onSaved, recall, remember } from "./storage.js";
 import { notify } from "./widgets.js";
+import { zipOf } from "./zip.js";
 
 const MAX_UPLOAD_BYTES = 5_000_000;
 const MAX_PROBLEMS = 5; // that a notice lists
 
-let guarded = [];
+// A download ends with a comment that has each answer's twist, by the exercise's number.
+const TWISTS = /raftkv twists: (\{"\d+":"[\w-]*"(,"\d+":"[\w-]*")*\})$/;
 
 // Return an exercise's `source`, `twist`, number of `hints` shown, and whether it has `passed`.
 export function workOn(exercise) {
@@ -15,38 +17,49 @@ export function workOn(exercise) {
   return Object.hasOwn(exercise.tasks, work.twist) ? work : { ...work, twist: "" };
 }
 
-export function save(exercise, changes) {
-  remember(exercise.file, { ...workOn(exercise), ...changes });
-  showRisk();
-}
+export const save = (exercise, changes) => remember(exercise.file, { ...workOn(exercise), ...changes });
 
 export const isStarted = (exercise) => workOn(exercise).source !== exercise.stub;
 
-const hasUnsavedWork = () => guarded.some((exercise) => isAtRisk(exercise.file) && isStarted(exercise));
-
-function showRisk() {
-  at("unsaved").hidden = !hasUnsavedWork();
+// Return whether this is the exercise's answer as it is saved now.
+export function isSaved(exercise, { source, twist }) {
+  const work = workOn(exercise);
+  return work.source === source && work.twist === twist;
 }
 
-// Warn for as long as the browser has refused to store some work, and ask before the tab is closed.
+// Return the reader's programs that the browser has refused to store, as files.
+function unsavedPrograms() {
+  const names = namesAtRisk().filter((name) => name.startsWith("repair "));
+  return names.map((name) => [`${name.replace(/[ /]/g, "-")}.py`, recall(name)]);
+}
+
+// Warn for as long as the browser has refused to store some typed work, and ask before the tab is closed.
 export function guardWork(exercises) {
-  guarded = exercises;
-  for (const exercise of exercises.filter((one) => isAtRisk(one.file))) save(exercise, {}); // there may be room now
-  at("rescue").addEventListener("click", () => download(exercises));
+  const isAtRisk = (exercise) => namesAtRisk().includes(exercise.file) && isStarted(exercise);
+  const hasUnsavedWork = () => exercises.some(isAtRisk) || unsavedPrograms().length > 0;
+  onSaved(() => {
+    at("unsaved").hidden = !hasUnsavedWork();
+  });
+  for (const name of namesAtRisk()) remember(name, recall(name)); // there may be room now
+  at("rescue").addEventListener("click", () => download(exercises, unsavedPrograms()));
   window.addEventListener("beforeunload", (event) => {
     if (hasUnsavedWork()) event.preventDefault();
   });
 }
 
-export async function download(exercises) {
+export function download(exercises, otherFiles = []) {
   const started = exercises.filter(isStarted);
-  if (started.length === 0) return notify("There is nothing to download: you have not changed any file.");
-  const files = Object.fromEntries(started.map((exercise) => [exercise.file, workOn(exercise).source]));
-  const archive = new Blob([fromBase64(await python("pack", files))], { type: "application/zip" });
+  const files = [...started.map((exercise) => [exercise.file, workOn(exercise).source]), ...otherFiles];
+  if (files.length === 0) return notify("There is nothing to download: you have not changed any file.");
+  const twists = Object.fromEntries(started.map((exercise) => [exercise.number, workOn(exercise).twist]));
   Object.assign(make("a", ""), {
-    href: URL.createObjectURL(archive),
+    href: URL.createObjectURL(zipOf(files, `raftkv twists: ${JSON.stringify(twists)}`)),
     download: "raftkv-answers.zip",
   }).click();
+}
+
+async function twistsIn(file) {
+  return JSON.parse(TWISTS.exec(await file.text())?.[1] ?? "{}");
 }
 
 // Replace answers with those in the files, after asking if that would overwrite other work.
@@ -56,14 +69,21 @@ export async function upload(exercises, files) {
   const encoded = await Promise.all(
     files.map(async (file) => [file.name, toBase64(await file.arrayBuffer())]),
   );
+  const twists = Object.assign({}, ...(await Promise.all(files.map(twistsIn))));
+  notify("Reading your files\u2026");
   const { answers, problems } = await python("unpack", encoded);
+  const answerTo = (exercise) => ({
+    source: answers[exercise.number],
+    twist: twists[exercise.number] ?? workOn(exercise).twist,
+  });
 
   const names = (list) => list.map((exercise) => exercise.file).join(", ");
   const found = exercises.filter((exercise) => exercise.number in answers);
-  const changed = found.filter((exercise) => workOn(exercise).source !== answers[exercise.number]);
+  const changed = found.filter((exercise) => !isSaved(exercise, answerTo(exercise)));
   const replaced = changed.filter(isStarted);
-  if (replaced.length && !confirm(`Replace your work on ${names(replaced)}?`)) return;
-  for (const exercise of changed) save(exercise, { source: answers[exercise.number], passed: false });
+  if (replaced.length && !confirm(`Replace your work on ${names(replaced)}?`))
+    return notify("Nothing was loaded.");
+  for (const exercise of changed) save(exercise, { ...answerTo(exercise), passed: false });
 
   const absent = Object.keys(answers).filter(
     (number) => !found.some((exercise) => String(exercise.number) === number),

@@ -71,7 +71,7 @@ async function load(downloads) {
   });
   unpack(files["raftkv.zip"], pyodide.FS);
   pyodide.pyimport("gc").set_threshold(GC_THRESHOLD);
-  call = pyodide.pyimport("raftkv.classroom.site.calls").call;
+  call = pyodide.pyimport("raftkv.classroom.site.worker").call;
   // Python polls this buffer for signals between bytecodes, so the polls stop when it is stuck in a C function.
   let pulsed = 0;
   pyodide.setInterruptBuffer({

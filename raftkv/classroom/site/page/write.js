@@ -1,189 +1,168 @@
-// The exercise view: the task, the editor and the verdict. Only the build's own texts are inserted as HTML.
-import { Interrupted, python, stopChecks } from "./python.js";
+// The exercise view: the task, the editor and the verdict. All of it is painted from the saved work.
+import { editorLoader } from "./editor-loader.js";
+import { python, stopChecks } from "./python.js";
+import { createQueue } from "./queue.js";
+import { onSaved } from "./storage.js";
 import { createTrace } from "./trace.js";
-import { button, chapterLinks, markup, notify } from "./widgets.js";
-import { download, isStarted, save, upload, workOn } from "./work.js";
-
-const article = (html) => markup("div", "prose", html);
-const folded = (title, content) => make("details", "", make("summary", "", title), content);
+import { article, panelOf } from "./verdict.js";
+import { chapterLinks, notify } from "./widgets.js";
+import { download, isSaved, isStarted, save, upload, workOn } from "./work.js";
 
 export function writeView({ chapters, exercises }) {
-  let exercise, hints;
+  let exercise;
   let editor; // once it has loaded
   let trace; // replaces the editor in the exercise without code; created when that is first opened
-  let isChecking = false;
+  let showsSolution = false;
+  const checks = new Map(); // each exercise's last check, with the `source` and `twist` that it judges
+  const inTurn = createQueue();
 
-  function writeChoices() {
-    at("exercise").replaceChildren(
-      ...exercises.map((one) => {
-        const started = isStarted(one) ? " \u2013 started" : "";
-        const state = workOn(one).passed ? " \u2713 passed" : started;
-        return new Option(
-          `${one.number}. ${one.title} (${one.minutes} min)${state}`,
-          one.number,
-          false,
-          one === exercise,
-        );
-      }),
-    );
+  // ---------------------------------------------------------------- painting
+
+  function choiceText(one) {
+    const started = isStarted(one) ? " \u2013 started" : "";
+    return `${one.number}. ${one.title} (${one.minutes} min)${workOn(one).passed ? " \u2713 passed" : started}`;
   }
 
-  function showWelcome() {
-    trace?.mark(null);
-    showResult(
-      "",
-      exercise.trace
-        ? "Step through the run, tick your answers, and press Check."
-        : "Press Check, or Ctrl-Enter in the editor.",
-    );
+  const writeChoices = onlyIfNew((texts) => {
+    at("exercise").replaceChildren(...exercises.map((one, place) => new Option(texts[place], one.number)));
+  });
+
+  const writeTask = onlyIfNew((html) => at("task").replaceChildren(article(html)));
+
+  const writeHints = onlyIfNew((hints, count) => {
+    const hint = (html, place) =>
+      make("aside", "", make("h2", "", `Hint ${place + 1} of ${hints.length}`), article(html));
+    at("hints").replaceChildren(...hints.slice(0, count).map(hint));
+    at("next-hint").disabled = count >= hints.length;
+  });
+
+  function resultPanel(check) {
+    if (showsSolution) {
+      const solution = exercise.solutions[workOn(exercise).twist];
+      return ["", make("h2", "", "Reference solution"), make("pre", "", solution)];
+    }
+    if (!check && exercise.trace) return ["", "Step through the run, tick your answers, and press Check."];
+    if (!check) return ["", "Press Check, or Ctrl-Enter in the editor."];
+    return panelOf(exercise, check, {
+      next: exercises[exercises.indexOf(exercise) + 1],
+      stop,
+      showDiagram: () => showDiagram(exercise.number, check),
+      showLine: (line) => editor?.mark(line),
+    });
   }
+
+  const writeResult = onlyIfNew((check) => {
+    const [kind, ...parts] = resultPanel(check);
+    at("result").className = kind;
+    at("result").replaceChildren(...parts);
+    at("result").scrollTop = 0;
+    const verdict = kind === "wrong" ? check.verdict : null;
+    editor?.mark(verdict?.line);
+    trace?.mark(verdict?.method);
+    const traceLine = exercise.trace && Number(/Line (\d+) of the trace/.exec(verdict?.got)?.[1]);
+    if (traceLine) trace.showLine(traceLine);
+  });
+
+  function paint(isFromAnotherTab = false) {
+    for (const [one, check] of checks) check.isOld ||= !isSaved(one, check);
+    const { source, twist, hints: hintCount } = workOn(exercise);
+    const check = checks.get(exercise);
+    const method = Object.hasOwn(exercise.hints, check?.verdict?.method) ? check.verdict.method : "";
+    const choices = exercises.map(choiceText);
+    writeChoices(choices.join(), choices);
+    at("exercise").value = exercise.number;
+    at("twist").value = twist;
+    writeTask(exercise.tasks[twist], exercise.tasks[twist]);
+    writeHints([exercise.number, method, hintCount].join(), exercise.hints[method], hintCount);
+    if (exercise.trace) trace.open(source);
+    editor?.show(source, !isFromAnotherTab);
+    const state = [
+      exercise.number,
+      twist,
+      showsSolution,
+      check?.verdict,
+      check?.error?.message,
+      check?.isOld,
+    ];
+    writeResult(JSON.stringify(state), check);
+  }
+
+  // ---------------------------------------------------------------- checking
+
+  async function showDiagram(number, { source, twist }) {
+    const place = make("p", "", "Drawing the failure\u2026"); // a later diagram takes it out of the dialog
+    at("diagram-dialog").replaceChildren(at("diagram-dialog").firstChild, place);
+    at("diagram-dialog").showModal();
+    try {
+      const { page } = await python("check", number, source, { twist, page: true });
+      const frame = { title: "Failure report", sandbox: "allow-scripts", srcdoc: page };
+      place.replaceWith(Object.assign(make("iframe", ""), frame));
+    } catch (error) {
+      place.textContent = `The failure could not be drawn. ${error.message}`;
+    }
+  }
+
+  const isWaiting = (check) => check !== undefined && !check.verdict && !check.error;
+
+  function stop() {
+    for (const check of [...checks.values()].filter(isWaiting))
+      check.error = { reason: "stopped", message: "" };
+    stopChecks();
+    paint();
+  }
+
+  async function judge(checked, check) {
+    if (checks.get(checked) !== check || !isWaiting(check)) return; // it was replaced or stopped before its turn
+    try {
+      check.verdict = await python("check", checked.number, check.source, { twist: check.twist });
+    } catch (error) {
+      check.error = error;
+    }
+    check.isOld = !isSaved(checked, check);
+    if (check.verdict && !check.isOld) save(checked, { passed: check.verdict.right });
+    paint();
+    if (checks.get(exercise) === check && !check.isOld) showResult();
+  }
+
+  // On a phone, the result is below the screen.
+  const showResult = () => at("result").scrollIntoView({ block: "nearest" });
+
+  function startCheck() {
+    const checked = exercise;
+    const { source, twist } = workOn(checked);
+    const last = checks.get(checked);
+    if (!isWaiting(last) || !isSaved(checked, last)) {
+      const check = { source, twist, isOld: false };
+      checks.set(checked, check);
+      inTurn(() => judge(checked, check));
+    }
+    showsSolution = false;
+    paint();
+    showResult();
+  }
+
+  // ---------------------------------------------------------------- input
 
   function noteEdit(source) {
     if (source !== workOn(exercise).source) save(exercise, { source, passed: false });
   }
 
-  function writeHints() {
-    const shown = hints.slice(0, workOn(exercise).hints);
-    at("hints").replaceChildren(
-      ...shown.map((html, place) =>
-        make("aside", "", make("h2", "", `Hint ${place + 1} of ${hints.length}`), article(html)),
-      ),
-    );
-    at("next-hint").disabled = shown.length === hints.length;
-  }
-
-  function showResult(kind, ...parts) {
-    at("result").className = kind;
-    at("result").replaceChildren(...parts);
-    at("result").scrollTop = 0;
-  }
-
-  function showRight({ warnings, sandbox_rules: rules }) {
-    const next = exercises[exercises.indexOf(exercise) + 1];
-    const actions = make("p", "actions");
-    if (next) {
-      actions.append(
-        button(`Next: ${next.title}`, () => {
-          location.hash = `write/${next.number}`;
-        }),
-      );
-    }
-    const notes = warnings.map((text) => make("p", "warning", make("strong", "", "Warning: "), text));
-    showResult("right", make("h2", "", `\u2713 Right: ${exercise.title}`), ...notes, actions);
-    if (notes.length) at("result").append(folded("What grading allows", make("p", "", rules)));
-  }
-
-  // `request` has what was checked.
-  function showWrong(verdict, request) {
-    const { rule, property, report, line, summary, diagram } = verdict;
-    const actions = make("p", "actions");
-    if (diagram) actions.append(button("Show the diagram", () => showDiagram(request)));
-    if (line) actions.append(button(`Go to line ${line}`, () => editor.mark(line)));
-    actions.append(make("span", "small", summary));
-    showResult(
-      "wrong",
-      make("h2", "", `\u2717 Wrong. This must hold: ${rule}`),
-      actions,
-      make("pre", "", report),
-      ...reasonFor(property),
-    );
-  }
-
-  // The check names a question by its variable, and points to a line of the trace.
-  function showWrongAnswer({ method, got }) {
-    const question = exercise.trace.questions.find(({ name }) => name === method);
-    const lineNumber = Number(/Line (\d+) of the trace/.exec(got)?.[1]);
-    trace.mark(method);
-    if (lineNumber) trace.showLine(lineNumber);
-    const text = question ? got.replace(question.name, "This question") : got;
-    showResult(
-      "wrong",
-      make("h2", "", `\u2717 ${question?.text ?? "Not yet"}`),
-      make("p", "", text),
-      ...reasonFor(method),
-    );
-  }
-
-  function reasonFor(property) {
-    const reason = exercise.reasons[property];
-    return reason ? [folded("Why this must hold", article(reason))] : [];
-  }
-
-  async function showDiagram({ number, source, twist }) {
-    const frame = make("iframe", "");
-    frame.title = "Failure report";
-    frame.sandbox = "allow-scripts";
-    at("diagram-dialog").replaceChildren(
-      at("diagram-dialog").firstChild,
-      make("p", "", "Drawing the failure\u2026"),
-    );
-    at("diagram-dialog").showModal();
-    frame.srcdoc = (await python("check", number, source, { twist, page: true })).page;
-    at("diagram-dialog").lastChild.replaceWith(frame);
-  }
-
-  function showInterruption({ reason, message }) {
-    if (reason === "stopped") return showResult("", "The check was stopped.");
-    if (reason === "stuck") {
-      const advice =
-        "A call did not return, so Python was restarted. Look for a loop that catches every exception, or for a function such as sum that is given an endless sequence.";
-      return showResult(
-        "wrong",
-        make("h2", "", "\u2717 Wrong. This must hold: Every call returns without blocking."),
-        make("pre", "", advice),
-      );
-    }
-    showResult(
-      "wrong",
-      make("h2", "", "\u2717 The check could not finish."),
-      make("pre", "", `Python failed and was restarted: ${message}`),
-    );
-  }
-
-  async function check() {
-    if (isChecking) return;
-    const checked = exercise;
-    const { source, twist } = workOn(checked);
-    isChecking = true;
-    editor?.mark(null);
-    trace?.mark(null);
-    showResult("busy", make("p", "actions", "Checking\u2026", button("Stop", stopChecks)));
-    try {
-      const verdict = await python("check", checked.number, source, { twist });
-      const now = workOn(checked);
-      const isCurrent = now.source === source && now.twist === twist;
-      if (isCurrent) save(checked, { passed: verdict.right });
-      writeChoices();
-      if (checked !== exercise) return;
-      if (verdict.right) showRight(verdict);
-      else if (checked.trace) showWrongAnswer(verdict);
-      else showWrong(verdict, { number: checked.number, source, twist });
-      if (isCurrent) editor?.mark(verdict.line);
-      else at("result").prepend(make("p", "small", "You have edited the file since this check began."));
-      hints = exercise.hints[Object.hasOwn(exercise.hints, verdict.method) ? verdict.method : ""];
-      writeHints();
-    } catch (error) {
-      if (checked !== exercise) return;
-      if (error instanceof Interrupted) showInterruption(error);
-      else showResult("", error.message);
-    } finally {
-      isChecking = false;
-    }
-  }
-
-  // Put another text into the editor. The verdict was about the old one.
-  function replace(source) {
-    if (exercise.trace) trace.open(source);
-    if (!editor?.replace(source)) return;
-    editor.mark(null);
-    if (!isChecking) showWelcome();
-    writeChoices();
-  }
+  const loadEditor = editorLoader(at("editor"), {
+    onChange: noteEdit,
+    onCheck: startCheck,
+    onLoad(loaded) {
+      editor = loaded;
+      editor.open(workOn(exercise).source);
+    },
+  });
 
   function showSolution() {
-    const { passed, twist } = workOn(exercise);
-    if (!passed && !confirm("You have not passed this exercise. Show the solution anyway?")) return;
-    showResult("", make("h2", "", "Reference solution"), make("pre", "", exercise.solutions[twist]));
+    const mayShow =
+      workOn(exercise).passed || confirm("You have not passed this exercise. Show the solution anyway?");
+    if (!mayShow) return;
+    showsSolution = true;
+    paint();
+    showResult();
   }
 
   function open(number) {
@@ -194,39 +173,30 @@ export function writeView({ chapters, exercises }) {
       notify(`There is no exercise ${clipped(number, 20)} on this site.`);
     }
     history.replaceState(null, "", `#write/${chosen.number}`);
-    if (chosen === exercise) return;
+    loadEditor();
+    if (chosen === exercise) return paint();
     exercise = chosen;
-    hints = exercise.hints[""];
-    const { source, twist } = workOn(exercise);
+    showsSolution = false;
     at("twist").replaceChildren(
-      ...Object.keys(exercise.tasks).map((name) => new Option(name || "none", name, false, name === twist)),
+      ...Object.keys(exercise.tasks).map((name) => new Option(name || "none", name)),
     );
     at("twist-label").hidden = at("twist").length < 2;
     at("solution").hidden = !exercise.solutions;
     at("use").hidden = !exercise.hasCore;
-    at("task").replaceChildren(article(exercise.tasks[twist]));
     at("pages").scrollTop = 0;
     at("exercise-chapters").replaceChildren(
       ...chapterLinks(chapters, (chapter) => chapter.exercises.includes(exercise.number)),
     );
     at("editor").hidden = Boolean(exercise.trace);
     for (const id of ["trace", "questions"]) at(`exercise-${id}`).hidden = !exercise.trace;
-    if (exercise.trace) {
-      trace ??= createTrace(exercise.trace, (text) => {
-        noteEdit(text);
-        editor?.open(text); // the hidden editor holds the file, as for any exercise
-      });
-      trace.open(source);
-    }
-    editor?.open(source);
-    writeChoices();
-    writeHints();
-    showWelcome();
+    if (exercise.trace) trace ??= createTrace(exercise.trace, noteEdit);
+    editor?.open(workOn(exercise).source);
+    paint();
     python("prepare", exercise.number).catch(() => {}); // a check reports any problem
   }
 
   const CLICKS = {
-    check,
+    check: startCheck,
     solution: showSolution,
     download: () => download(exercises),
     upload: () => at("files").click(),
@@ -235,38 +205,25 @@ export function writeView({ chapters, exercises }) {
     },
     "next-hint"() {
       save(exercise, { hints: workOn(exercise).hints + 1 });
-      writeHints();
       at("hints").lastChild.scrollIntoView();
     },
     reset() {
-      if (confirm(`Replace ${exercise.file} with the starting file?`)) replace(exercise.stub);
+      if (!confirm(`Replace ${exercise.file} with the starting file?`)) return;
+      checks.delete(exercise);
+      showsSolution = false;
+      save(exercise, { source: exercise.stub, passed: false });
     },
   };
   for (const [id, action] of Object.entries(CLICKS)) at(id).addEventListener("click", action);
   at("exercise").addEventListener("change", () => {
     location.hash = `write/${at("exercise").value}`;
   });
-  at("twist").addEventListener("change", () => {
-    save(exercise, { twist: at("twist").value, passed: false });
-    if (!isChecking) showWelcome();
-    at("task").replaceChildren(article(exercise.tasks[at("twist").value]));
-    writeChoices();
-  });
-  const reload = () => {
-    replace(workOn(exercise).source);
-    writeChoices();
-  };
-  at("files").addEventListener("change", async () => {
+  at("twist").addEventListener("change", () => save(exercise, { twist: at("twist").value, passed: false }));
+  at("files").addEventListener("change", () => {
     const files = [...at("files").files];
     at("files").value = "";
-    await upload(exercises, files);
-    reload();
+    upload(exercises, files);
   });
-  window.addEventListener("storage", reload); // another tab has saved
-
-  import("./editor.js").then(({ createEditor }) => {
-    editor = createEditor(at("editor"), noteEdit, check);
-    editor.open(workOn(exercise).source);
-  });
+  onSaved(paint);
   return { open };
 }
