@@ -74,7 +74,7 @@ function cursorOf(trace, { paint, refresh, onPause }) {
   }
 
   // Open at the failing step and the steps just before it. If nothing failed, show the whole run and open at
-  // the first chapter or the first election.
+  // the step that it was saved at, the first chapter or the first election.
   function begin() {
     chooseStops();
     if (failure) {
@@ -85,6 +85,7 @@ function cursorOf(trace, { paint, refresh, onPause }) {
       show(t - span, t + span / 8);
     } else {
       cursor.current =
+        trace.shown ??
         chapters?.[0].step ??
         Math.max(
           0,

@@ -1,13 +1,15 @@
 "use strict";
 // Fault injection for members started with --chaos. Network faults go through each member's fault API. Only the
 // command line can kill, pause or start a process, so for those the page shows the command. It simulates a crash by
-// cutting all links of a member, and adds the member's name to `crashed`.
+// cutting all links of a member, and adds the member's name to the recording's `crashed`.
 
 const PROCESS_COMMANDS = ["kill", "stop", "pause", "resume", "restart"];
 const NEEDS_TOKEN =
   "Faults need this cluster's token. Run `raftkv up` again, and open the address that it prints, which ends in #token=...";
 
-function showFaults(members, crashed) {
+function showFaults(members, recording) {
+  const lastRequests = new Map(); // by member; each waits for the one before it, so that faults apply in order
+  let actions = 0; // only the newest may write its outcome
   let token;
   function readToken() {
     token = new URLSearchParams(location.hash.slice(1)).get("token") ?? sessionStorage.getItem("token") ?? "";
@@ -19,6 +21,7 @@ function showFaults(members, crashed) {
   window.addEventListener("hashchange", readToken); // pasting the address into this tab does not reload the page
 
   function showCommand(command) {
+    actions++;
     at("member-commands").replaceChildren();
     at("command").textContent = command && `$ raftkv ${command}`;
     at("copy").hidden = !command;
@@ -42,25 +45,31 @@ function showFaults(members, crashed) {
       headers: { Authorization: `Bearer ${token}` },
       ...(spec && { method: "POST", body: JSON.stringify(spec) }),
     };
-    const answer = await requestWindow.fetch(`${members.urlOf(name)}/raftkv/v1/chaos`, request).catch(() => {
-      throw new Error("no response");
+    return fetchJson(`${members.urlOf(name)}/raftkv/v1/chaos`, request).catch((error) => {
+      throw error.status === STATUS.unauthorized ? new Error(NEEDS_TOKEN) : error;
     });
-    const found = await answer.json();
-    if (answer.status === 401) throw new Error(NEEDS_TOKEN);
-    if (!answer.ok) throw new Error(found.error);
-    return found;
   }
 
   // Run `part` for every reachable member and show the outcome, and the equivalent `command` if any.
   // Return whether it succeeded everywhere.
   async function inject(command, part, done) {
     showCommand(command);
+    const action = actions;
     const names = members.reachable();
-    const errors = new Set();
+    const errors = new Set(names.length ? [] : ["no member is reachable"]);
     const report = (name, { message }) =>
       errors.add(message === NEEDS_TOKEN ? message : `${name}: ${message}`);
-    await Promise.all(names.map((name) => part(name).catch((error) => report(name, error))));
-    at("outcome").textContent = [...errors].join("; ") || done || `applied by ${names.join(", ")}`;
+    at("outcome").textContent = "waiting \u2026";
+    for (const name of names) {
+      const before = lastRequests.get(name) ?? Promise.resolve();
+      lastRequests.set(
+        name,
+        before.then(() => part(name)).catch((error) => report(name, error)),
+      );
+    }
+    await Promise.all(names.map((name) => lastRequests.get(name)));
+    const outcome = [...errors].join("; ") || done || `applied by ${names.join(", ")}`;
+    if (action === actions) at("outcome").textContent = outcome;
     return !errors.size;
   }
 
@@ -112,14 +121,23 @@ function showFaults(members, crashed) {
     );
   }
 
+  function numberIn(id, name) {
+    const field = at(id);
+    if (!field.checkValidity()) throw new Error(`${name} must be a number from ${field.min} to ${field.max}`);
+    return field.valueAsNumber;
+  }
+
   const ACTIONS = {
     partition,
-    slow: () => link("slow", `${at("delay").value}ms`, { delay_ms: Number(at("delay").value), jitter_ms: 0 }),
-    drop: () => link("drop", `${at("share").value}%`, { drop: Number(at("share").value) / 100 }),
-    async heal() {
-      const isHealed = await inject("heal", (name) => chaos(name, { heal: true }));
-      if (isHealed) crashed.clear();
+    slow() {
+      const milliseconds = numberIn("delay", "the delay");
+      return link("slow", `${milliseconds}ms`, { delay_ms: milliseconds, jitter_ms: 0 });
     },
+    drop() {
+      const percent = numberIn("share", "the percentage");
+      return link("drop", `${percent}%`, { drop: percent / 100 });
+    },
+    heal: () => inject("heal", (name) => chaos(name, { heal: true })),
   };
 
   for (const [id, action] of Object.entries(ACTIONS)) {
@@ -127,6 +145,7 @@ function showFaults(members, crashed) {
       try {
         await action();
       } catch (error) {
+        showCommand("");
         at("outcome").textContent = error.message;
       }
     });
@@ -151,24 +170,22 @@ function showFaults(members, crashed) {
     );
   }
 
-  async function toggleCrash(name) {
-    const cut = !crashed.has(name);
-    const isCrashed = (one) => (one === name ? cut : crashed.has(one));
+  async function setCrashed(name, cut) {
+    const isCrashed = (one) => (one === name ? cut : recording.isCrashed(one));
     const edit = (from, to) => ([from, to].includes(name) ? { cut: isCrashed(from) || isCrashed(to) } : {});
     const done = cut
       ? `${name} has crashed as far as its peers can tell: its links are cut, and its process runs on.`
       : `${name} is back.`;
     const isApplied = await inject("", (one) => updateLinks(one, edit), done);
-    if (!isApplied) return;
-    if (cut) crashed.add(name);
-    else crashed.delete(name);
+    if (isApplied && cut) recording.crashed.add(name);
   }
 
   // Show the command that kills a member, with buttons for the other process commands and for a simulated crash.
   function showMember(name) {
-    const crash = make("button", "alarm", crashed.has(name) ? `bring ${name} back` : `crash ${name}`);
+    const isCrashed = recording.isCrashed(name);
+    const crash = make("button", "alarm", isCrashed ? `bring ${name} back` : `crash ${name}`);
     crash.hidden = !members.about(name)?.chaos || !members.reachable().includes(name);
-    crash.addEventListener("click", () => toggleCrash(name));
+    crash.addEventListener("click", () => setCrashed(name, !isCrashed));
     const buttons = PROCESS_COMMANDS.map((action) => {
       const button = make("button", "", action);
       button.setAttribute("aria-label", `${action} ${name}`);

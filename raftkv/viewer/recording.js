@@ -71,7 +71,7 @@ class Recording {
   };
   changed = Infinity; // the first step that changed since the last redraw
   since = null; // when the user started recording
-  crashed = new Set(); // members whose crash is simulated: they still report, but are drawn as down
+  crashed = new Set(); // members whose links were cut to simulate a crash; see `isCrashed`
   #known = []; // the latest values of each lane
   #places = new Map(); // position in `entries`, by index and term
   #clocks = new Map(); // each member's clock offset from this page: the one in use, and the best estimate
@@ -84,7 +84,7 @@ class Recording {
   #sent = new Unmatched();
   #arrived = new Unmatched();
   #skipped = []; // when each member last skipped messages
-  #faults = new Map(); // active faults, and the members that report them
+  #faults = new Map(); // active faults, with what each member reports of them
 
   lane(name) {
     const { lanes } = this.trace;
@@ -94,6 +94,17 @@ class Recording {
       this.changed = 0;
     }
     return lanes.indexOf(name);
+  }
+
+  stateOf(name) {
+    return this.#known[this.trace.lanes.indexOf(name)]?.state;
+  }
+
+  // Return whether a member is drawn as down although it reports. That lasts only while all its links are cut.
+  isCrashed(name) {
+    const isCut = (from, to) => /^cut/.test(this.#faults.get(`${from} ${to}`)?.fault);
+    const peers = this.trace.lanes.filter((other) => other !== name && this.#isMember(other));
+    return this.crashed.has(name) && peers.every((other) => isCut(name, other) && isCut(other, name));
   }
 
   // Update a member's clock offset from a frame with time `t`. Members on one machine share a clock. A frame can be
@@ -144,8 +155,10 @@ class Recording {
     if (frame.skipped) this.#skipped[lane] = t;
     if (frame.about?.begun) this.#addRestart(lane, this.#timeOf(name, frame.about.begun));
     this.#lastFrame[lane] = t;
-    const state = this.crashed.has(name) ? "down" : "up";
-    for (const event of frame.events ?? []) if (state === "up" || event.fault) this.#event(lane, name, event);
+    for (const event of frame.events ?? []) {
+      if (event.fault || !this.isCrashed(name)) this.#event(lane, name, event);
+    }
+    const state = this.isCrashed(name) ? "down" : "up";
     const unconnected = this.#updateConnections(lane, frame.about);
     if (state === "up") for (const one of frame.messages ?? []) this.#message(lane, name, one, unconnected);
     const { sees, revision } = frame.about ?? {};
@@ -311,53 +324,50 @@ class Recording {
     step.message = this.trace.messages.lastIndexOf(message);
   }
 
-  // Start or end a fault, and return whether that is new. A link fault lasts until both ends report its end.
+  // Note a member's report of a fault, and return whether that is news. Either end of a link can hold its fault.
   #fault(lane, name, t, { place, fault, ends }) {
     const isLink = ends.length > 0;
     if (!ends.every((end) => this.#isMember(end))) return false;
     const key = isLink ? ends.join(" ") : `${name} ${place}`;
-    const open = this.#faults.get(key);
-    open?.holders.delete(name);
-    if (fault !== "it is over") {
-      if (open?.fault === fault) {
-        open.holders.add(name);
-        return false;
-      }
-      const isCut = isLink && /^cut/.test(fault);
-      const list = isCut ? this.trace.cuts : this.trace.spans;
-      const begin = list.find((one) => one.open && t - one.begin < SAME_MOMENT_SECONDS)?.begin ?? t;
-      const where = isCut
-        ? { from: this.lane(ends[0]), to: this.lane(ends[1]) }
-        : {
-            lane: isLink ? null : lane,
-            kind: "fault",
-            text: `${isLink ? ends.join("\u2192") : `${name}: ${place}`}: ${fault}`,
-          };
-      if (open) open.item.open = false;
-      const item = { ...where, begin, end: t, open: true };
-      list.push(item);
-      this.#faults.set(key, { fault, ends, item, holders: new Set([name]) });
-    } else {
-      if (open?.holders.size) return false;
-      if (!open) return !isLink;
-      open.item.open = false;
-      open.item.end =
-        this.trace.cuts.find(
-          (one) =>
-            !one.open &&
-            one.begin === open.item.begin &&
-            t - one.end < SAME_MOMENT_SECONDS &&
-            one !== open.item,
-        )?.end ?? t;
-      this.#faults.delete(key);
+    const label = isLink ? ends.join("\u2192") : `${name}: ${place}`;
+    if (!this.#faults.has(key)) {
+      this.#faults.set(key, { ends, label, lane: isLink ? null : lane, reports: new Map() });
     }
+    const { reports } = this.#faults.get(key);
+    if (fault !== "it is over") reports.set(name, fault);
+    else reports.delete(name);
+    return this.#followReports(key, t) || (!isLink && reports.size === 0);
+  }
+
+  // Draw the fault that is in effect from time `t` on, and return whether it has changed. A cut hides any other.
+  #followReports(key, t) {
+    const open = this.#faults.get(key);
+    const { ends, label, lane, reports, item } = open;
+    const isCut = (text) => ends.length > 0 && /^cut/.test(text);
+    const fault = [...reports.values()].find(isCut) ?? [...reports.values()][0];
+    if (fault === undefined) this.#faults.delete(key);
+    if (fault === open.fault) return false;
+    if (isCut(open.fault) && !isCut(fault)) for (const end of ends) this.crashed.delete(end);
+    if (item) {
+      const endsWithIt = (one) => !one.open && one.begin === item.begin && t - one.end < SAME_MOMENT_SECONDS;
+      Object.assign(item, { end: this.trace.cuts.find(endsWithIt)?.end ?? t, open: false });
+    }
+    if (fault === undefined) return true;
+    const list = isCut(fault) ? this.trace.cuts : this.trace.spans;
+    const begin = list.find((one) => one.open && t - one.begin < SAME_MOMENT_SECONDS)?.begin ?? t;
+    const where = isCut(fault)
+      ? { from: this.lane(ends[0]), to: this.lane(ends[1]) }
+      : { lane, kind: "fault", text: `${label}: ${fault}` };
+    Object.assign(open, { fault, item: { ...where, begin, end: t, open: true } });
+    list.push(open.item);
     return true;
   }
 
   // Mark a member as "down", or as "paused" if its connection is still open. The page notices that late, so the
-  // step is dated to the member's last frame.
+  // step is dated to the member's last frame. An "unseen" member runs, but does not report.
   markUnreachable(name, state, text) {
     const lane = this.lane(name);
+    if (state !== "paused") this.#forgetFaultsOf(name);
     const set = this.#different(lane, { state });
     if (!set) return;
     if (state === "down") this.#clocks.delete(name);
@@ -366,13 +376,14 @@ class Recording {
       this.#hideUnmatched((one) => one.to === lane && one.weight === 0);
     }
     this.#unreachableSince[lane] = now();
-    this.#add({ t: this.#lastFrame[lane] ?? now(), lane, text, weight: 2, set });
-    for (const [key, fault] of this.#faults) {
-      // a fault ends with its process
-      if (state !== "down" || !fault.holders.delete(name) || fault.holders.size) continue;
-      fault.item.open = false;
-      this.#faults.delete(key);
-    }
+    const t = state === "unseen" ? now() : (this.#lastFrame[lane] ?? now());
+    this.#add({ t, lane, text, weight: 2, set });
+  }
+
+  // A fault ends with its process. If only the stream has ended, the next one's first frame has the faults again.
+  #forgetFaultsOf(name) {
+    this.crashed.delete(name);
+    for (const [key, { reports }] of this.#faults) if (reports.delete(name)) this.#followReports(key, now());
   }
 
   #isMember(name) {
@@ -383,7 +394,6 @@ class Recording {
   // Record that a member has left the cluster, and with it the faults of its links. Its lane keeps its past.
   remove(name) {
     this.markUnreachable(name, "down", "has stopped");
-    this.crashed.delete(name);
     const lane = this.lane(name);
     const set = this.#different(lane, { state: "removed" });
     this.#add({ t: now(), lane, text: "is no longer a member", weight: 2, set });
@@ -462,11 +472,19 @@ class Recording {
     return true;
   }
 
-  // Return a document of the recording, or of everything retained if there is no recording.
-  document(title, facts, statesAfter) {
+  // Return a document of the recording, or of everything retained if there is no recording. It opens at step
+  // number `shown`, or at the last one before it that it keeps.
+  document(title, facts, statesAfter, shown) {
     const found = structuredClone({ ...this.trace, title, facts });
     const since = this.since ?? found.begin;
+    const upToShown = new Set(found.steps.slice(0, shown + 1));
     dropBefore(found, since, statesAfter);
+    const lastSummary = found.steps.findLastIndex((step) => step.t <= since);
+    found.shown = Math.max(
+      0,
+      lastSummary,
+      found.steps.findLastIndex((step) => upToShown.has(step)),
+    );
     for (const one of [...found.cuts, ...found.spans]) delete one.open;
     return found;
   }

@@ -26,7 +26,8 @@ def watch_errors(page: Page) -> list[str]:
     errors: list[str] = []
 
     def on_console(message: ConsoleMessage) -> None:
-        if message.type in ("error", "warning") and not UNREACHABLE.search(message.text):
+        is_catching_up = "status of 503" in message.text and message.location["url"].endswith("/v1/live")
+        if message.type in ("error", "warning") and not (UNREACHABLE.search(message.text) or is_catching_up):
             errors.append(f"{message.text} {message.location}")
 
     def on_request(request: Request) -> None:

@@ -99,5 +99,6 @@ def test_page_keeps_its_timeline_over_a_restart_and_never_mixes_two_clusters(sta
         # Let an hour pass, and each of the page's timers fire.
         tab.page.evaluate("() => { performance.now = () => 3600e3; }")
         tab.page.evaluate("new Promise((done) => setTimeout(done, 1200))")
-        assert tab.saved_document() | {"facts": []} == saved | {"facts": []}
+        varying = {"facts": [], "shown": 0}
+        assert tab.saved_document() | varying == saved | varying
         expect(tab.page.locator("#notice")).to_be_visible()
