@@ -104,7 +104,8 @@ class Recording {
   isCrashed(name) {
     const isCut = (from, to) => /^cut/.test(this.#faults.get(`${from} ${to}`)?.fault);
     const peers = this.trace.lanes.filter((other) => other !== name && this.#isMember(other));
-    return this.crashed.has(name) && peers.every((other) => isCut(name, other) && isCut(other, name));
+    const isCutOff = peers.length > 0 && peers.every((other) => isCut(name, other) && isCut(other, name));
+    return isCutOff && this.crashed.has(name);
   }
 
   // Update a member's clock offset from a frame with time `t`. Members on one machine share a clock. A frame can be

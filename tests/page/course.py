@@ -1,5 +1,7 @@
 """Page object for the course's site, and the check of its pictures."""
 
+import base64
+import zlib
 from contextlib import contextmanager
 from itertools import combinations
 
@@ -35,6 +37,42 @@ MEASURE_SERVERS = """(ring) => {
     const box = (element) => element.getBoundingClientRect().toJSON();
     return { frame: box(ring), servers: [...ring.querySelectorAll(".member .body")].map(box) };
 }"""
+
+
+SLOW_PYTHON = """{
+    const held = [];
+    let isHolding = false;
+    window.unanswered = 0;
+    window.holdPython = () => { isHolding = true; };
+    window.releasePython = () => {
+        isHolding = false;
+        for (const send of held.splice(0)) send();
+    };
+    window.Worker = class extends Worker {
+        constructor(...values) {
+            super(...values);
+            this.addEventListener("message", ({ data }) => {
+                if (!data.pulse && !data.progress) window.unanswered = 0;
+            });
+        }
+        postMessage(message) {
+            window.unanswered = 1;
+            held.push(() => super.postMessage(message));
+            if (!isHolding) releasePython();
+        }
+    };
+}"""
+"""A script after which calls to Python wait from ``holdPython()`` until ``releasePython()``."""
+
+AT_REST = """async () => {
+    releasePython();
+    const frame = () => new Promise((done) => requestAnimationFrame(() => setTimeout(done)));
+    const isBusy = () => unanswered || document.querySelector(".view:not([hidden]) [aria-busy=true]");
+    for (let quietFrames = 0; quietFrames < 2; quietFrames = isBusy() ? 0 : quietFrames + 1) await frame();
+}"""
+
+EDITOR_TEXT = """() => [...document.querySelectorAll(".view:not([hidden]) .cm-line")]
+    .map((line) => line.textContent).join("\\n")"""
 
 
 def misplaced_servers(ring):
@@ -74,6 +112,54 @@ def page_without_python(browser, **options):
         errors = watch_errors(page)
         yield page
         assert errors == []
+
+
+def open_tab(context, url, *, has_python=True):
+    """Open the site in a new tab, whose Python can be held. Its ``errors`` are the browser's."""
+    page = context.new_page()
+    page.errors = watch_errors(page)
+    page.set_default_timeout(START_MILLISECONDS)
+    page.on("dialog", lambda dialog: dialog.accept())
+    page.add_init_script(SLOW_PYTHON if has_python else "window.Worker = class { postMessage() {} }")
+    page.goto(url)
+    page.wait_for_selector(".view:visible")
+    return page
+
+
+def settle(page):
+    """Let the Python of a tab from ``open_tab`` answer all calls."""
+    page.evaluate(AT_REST)
+
+
+def stored(page, name):
+    """Return what the browser has saved under a name, or None."""
+    key = "`raftkv ${location.pathname} ${name}`"
+    return page.evaluate(f"(name) => JSON.parse(localStorage.getItem({key}))", name)
+
+
+def type_all(page, source):
+    page.locator(".cm-content:visible").press("ControlOrMeta+a")
+    page.keyboard.insert_text(source)
+
+
+def type_at_end(page, text):
+    page.locator(".cm-content:visible").press("ControlOrMeta+End")
+    page.keyboard.insert_text(text)
+
+
+def link_to(core, script):
+    """Return the address that Share makes."""
+    packed = base64.urlsafe_b64encode(zlib.compress("\n".join(script).encode())).decode()
+    return f"play/run/{core}/{packed.rstrip('=')}"
+
+
+def shared_script(page):
+    """Return the playground's moves up to the displayed one."""
+    click(page, "Share")
+    expect(page.locator("#shared")).to_be_visible(timeout=START_MILLISECONDS)
+    script = page.text_content("#script").split("\n")
+    page.keyboard.press("Escape")
+    return script
 
 
 def visit(page, address):

@@ -11,11 +11,11 @@ export const captionOf = (film, position) => [
   make("span", "", film.frames[position].caption),
 ];
 
-// A line may wrap after a bracket or before a dot, so that a narrow screen need not break a name.
+// A line may wrap after an opening bracket or between two calls, so that a narrow screen need not break a name.
 function withBreaks(part) {
   if (typeof part !== "string") return [part];
   return part
-    .split(/(?<=[([{])(?![)\]}])|(?=\.\D)/)
+    .split(/(?<=[([{])(?![)\]}])|(?<=\))(?=\.)/)
     .flatMap((piece, place) => (place ? [make("wbr"), piece] : [piece]));
 }
 

@@ -1,0 +1,168 @@
+"""The live page when requests wait or are refused, and when the cluster changes behind its back."""
+
+import re
+
+import pytest
+from playwright.sync_api import expect
+
+from raftkv.client import BlockingClient
+from raftkv.lab.cluster import free_ports
+from tests.cli.command import Here
+from tests.page.firefox import firefox
+from tests.page.tab import PROJECTOR
+
+pytestmark = pytest.mark.e2e
+
+JOINING = re.compile(r"CORS policy|net::ERR_FAILED")
+"""A new member refuses the pages of its peers until it has learned their URLs."""
+
+
+@pytest.fixture
+def page(tab, cluster):
+    """The page of a healthy cluster. These tests provoke error responses, which the browser logs."""
+    tab.leader()
+    yield tab.page
+    tab.errors[:] = [error for error in tab.errors if "responded with a status" not in error]
+    cluster.faults().heal()
+
+
+def test_heal_and_a_newer_answer_do_not_wait_for_unanswered_requests(tab, page, cluster):
+    page.route("**/v3/kv/put", lambda route: None)  # no put gets a response
+    for _ in range(8):
+        tab.click("put")
+    page.select_option("#level", "serializable")
+    tab.click("get")
+    expect(page.locator("#answer")).to_contain_text("may be stale")
+    tab.click("heal")
+    expect(page.locator("#outcome")).to_contain_text("applied by")
+    expect(page.locator("#answer")).to_contain_text("may be stale")
+    outcomes = [one["outcome"] for one in tab.saved_document()["operations"]]
+    assert outcomes[:7] == ["unknown"] * 7
+
+
+def test_a_large_value_is_written_and_a_refused_put_has_failed(tab, page):
+    page.fill("#value", "v" * 200_000)
+    tab.click("put")
+    expect(page.locator("#answer")).to_have_text(re.compile(r"revision \d+$"))
+    page.fill("#key", "")
+    tab.click("put")
+    expect(page.locator("#answer")).to_contain_text("key is not provided")
+    assert [one["outcome"] for one in tab.saved_document()["operations"]] == ["ok", "fail"]
+
+
+@pytest.mark.parametrize(("field", "button"), [("#delay", "slow"), ("#share", "drop")])
+def test_an_empty_number_is_refused(tab, page, field, button):
+    page.fill(field, "")
+    tab.click(button)
+    expect(page.locator("#outcome")).to_contain_text("must be a number")
+
+
+def test_a_simulated_crash_ends_with_a_heal_from_a_terminal(tab, page, cluster):
+    member = page.locator("#stage [data-member=n2]")
+    member.click()
+    tab.click("crash n2")
+    expect(member.locator(".status")).to_have_text("down")
+    cluster.faults().heal()
+    tab.leader()
+
+
+def test_a_saved_page_opens_at_the_displayed_step_and_space_returns_to_live(tab, page, tmp_path):
+    tab.click("put")
+    expect(page.locator("#stage .slot", has_text="x=1").last.locator(".committed")).to_be_attached()
+    page.click("#previous")
+    expect(page.locator("#note")).to_contain_text("Showing the past")
+    page.keyboard.press("Space")
+    expect(page.locator("#live")).to_have_text("live")
+    page.click("#previous")
+    expect(page.locator("#note")).to_contain_text("Showing the past")
+    time = page.text_content("#where").rpartition(", ")[2]
+    with page.expect_download() as download:
+        tab.click("save page")
+    download.value.save_as(tmp_path / "saved.html")
+    page.goto((tmp_path / "saved.html").as_uri())
+    expect(page.locator("#where")).to_contain_text(time)
+
+
+def test_a_member_that_refuses_its_stream_is_tried_again(tab, page):
+    stream = f"{tab.cluster.layout.members[0].client_url}/raftkv/v1/live"
+    page.route(stream, lambda route: route.fulfill(status=503, json={"error": "it has not caught up"}))
+    page.reload()
+    expect(page.locator("#notice")).to_contain_text("it has not caught up")
+    page.unroute(stream)
+    tab.leader()
+    expect(page.locator("#notice")).to_be_hidden()
+
+
+def test_a_learner_is_named_and_leaves_the_watch_to_a_voter(tab, page, cluster, monkeypatch):
+    def look_instead_of_promoting(membership, member_id):
+        expect(tab.role("n4")).to_have_text("learner")
+        page.select_option("#asked", "n4")
+        tab.click("watch")
+        expect(page.locator("#changes-seen")).to_contain_text("watching on n1")
+        monkeypatch.undo()
+        membership.promote(member_id)
+
+    membership_class = type(cluster._membership(cluster.layout.members))
+    monkeypatch.setattr(membership_class, "promote", look_instead_of_promoting)
+    cluster.add(free_ports(2))
+    cluster.remove("n4")
+
+
+def test_a_member_that_is_added_while_the_pages_own_is_dead_appears(tab, page, cluster):
+    fourth = cluster.add(free_ports(2)).name  # two of three voters may not add a member
+    cluster.kill("n1")
+    try:
+        expect(tab.row("n1")).to_have_class("gone")
+        fifth = cluster.add(free_ports(2)).name
+        expect(tab.role(fifth)).to_have_text("follower")
+    finally:
+        cluster.restart("n1")
+    for name in (fifth, fourth):
+        cluster.remove(name)
+    tab.errors[:] = [error for error in tab.errors if not JOINING.search(error)]
+
+
+def test_the_keys_go_with_the_last_member(tab, page, cluster):
+    tab.click("put")
+    expect(page.locator("#key-rows")).to_contain_text("x")
+    cluster.down()
+    try:
+        expect(page.locator("#opinions")).to_have_text("no member is reachable")
+        expect(page.locator("#key-rows tr")).to_have_count(0)
+    finally:
+        cluster.up()
+
+
+def test_the_page_says_that_it_cannot_log_in(browser, tmp_path, request):
+    command = Here(tmp_path)
+    request.addfinalizer(command.end)
+    url = command.json("up", "-n", "1", "--ports", "auto")["members"][0]["client_url"]
+    for words in ("user add root:secret", "role add root", "user grant-role root root", "auth enable"):
+        assert command(*words.split()).returncode == 0
+    with browser.new_page(viewport=PROJECTOR) as page:
+        page.goto(url)
+        expect(page.locator("#notice")).to_contain_text("cannot log in")
+        expect(page.locator("#opinions")).not_to_have_text("connecting")
+
+
+def test_the_main_path_works_in_firefox(cluster, tmp_path):
+    url = cluster.layout.members[0].client_url
+    (nowhere,) = free_ports(1)
+    with firefox(tmp_path, nowhere) as browser, BlockingClient([url]) as client:
+        client.put("fox", "old")
+        browser.send(
+            "WebDriver:Navigate", url=f"{url}/#token={cluster.layout.token_file.read_text().strip()}"
+        )
+        browser.find("//p[@id='opinions'][starts-with(., 'n1, n2, n3 report: n')]")
+        browser.click("//button[@id='watch']")
+        browser.find("//ol[@id='changes-seen']/li[starts-with(., 'watching on')]")
+        browser.click("//button[@id='put']")
+        browser.find("//p[@id='answer'][contains(., 'revision')]")
+        client.put("fox", "new")
+        browser.find("//ol[@id='changes-seen']/li[contains(., 'PUT fox new')]")
+        browser.click("//tbody[@id='key-rows']/tr[th='fox' and td='new']//button")
+        browser.find("//ol[@id='versions']/li[contains(., 'PUT fox old')]")
+        browser.click("//button[@id='partition']")
+        browser.find("//*[@aria-label='link n1-n2: cut']")
+        browser.click("//button[@id='heal']")
+        browser.find("//*[@aria-label='link n1-n2: connected']")
