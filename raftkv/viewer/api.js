@@ -79,8 +79,9 @@ async function* watching(url, request, signal) {
       for (const { result, error } of lines.filter(Boolean).map((one) => JSON.parse(one))) {
         if (error) throw new Refusal(answer.status, error.message);
         if (result.compact_revision) throw new Compacted(Number(result.compact_revision));
-        if (result.canceled)
+        if (result.canceled) {
           throw new Refusal(answer.status, result.cancel_reason ?? "the watch was canceled");
+        }
         yield result;
       }
     }

@@ -190,8 +190,9 @@ function followMembers(recording, queueUpdate, onNewCluster) {
     if (isRemoved(home)) return `${home.name} was removed. To send requests, open another member's page.`;
     const { name, refusal } = [home, ...cluster.values()].find((one) => one.refusal) ?? {};
     if (refusal?.message === PROXY_ADVICE) return PROXY_ADVICE;
-    if (refusal && /authenticat|user name is empty|permission denied/.test(refusal.message))
+    if (refusal && /authenticat|user name is empty|permission denied/.test(refusal.message)) {
       return NEEDS_LOGIN;
+    }
     if (refusal) return `${name || "The member"} refuses this page, which keeps trying: ${refusal.message}`;
     const unseen = names().filter((one) => isUnseen(cluster.get(one)) && recording.stateOf(one) === "unseen");
     if (unseen.length === 0) return "";

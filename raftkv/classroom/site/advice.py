@@ -88,7 +88,7 @@ def dead_end(core: str, goal: str, allowed: Collection[str], scene: Scene) -> st
 
 
 def _are_too_few_left(scene: Scene) -> bool:
-    """Return whether the newest configuration has at most two voters, and no other one can elect a leader."""
+    """Return whether the newest configuration has at most two voters, and no other one can have a leader."""
     last = {node: scene.moment.servers[node].last for node in scene.group.running()}
     voters = {node: scene.group.members[node].status.configuration.voters for node in last}
     newest = voters[max(last, key=last.__getitem__)]
@@ -97,7 +97,9 @@ def _are_too_few_left(scene: Scene) -> bool:
         votes = [voter for voter in voters[node] if voter in last and last[voter] <= last[node]]
         return node in voters[node] and len(votes) >= majority(voters[node])
 
-    return len(newest) < 3 and not any(can_win(node) for node in last if voters[node] != newest)
+    has_old_leader = any(last[node] < max(last.values()) for node in scene.moment.leaders)
+    has_rival = any(can_win(node) for node in last if voters[node] != newest)
+    return len(newest) < 3 and not has_old_leader and not has_rival
 
 
 def _why_settled(write: Request, moment: Moment) -> str:

@@ -239,8 +239,9 @@ export class Repair {
   #verdictBox() {
     const found = Object.assign(make("div"), { id: "repair-verdict", role: "status" });
     if (!this.#verdict) return found;
-    if (this.#isOld)
+    if (this.#isOld) {
       found.append(make("p", "small", "You have changed the program since this search began."));
+    }
     if (this.#isOld && this.#verdict.verdict === "holds") return found; // a failure stays in view during the repair
     const [kind, title] = TITLES[this.#verdict.verdict];
     found.dataset.verdict = this.#verdict.verdict;

@@ -63,8 +63,9 @@ function interruption({ reason, message }) {
 // exercise, if any.
 export function panelOf(exercise, check, actions) {
   const { verdict, error, isOld } = check;
-  if (!verdict && !error)
+  if (!verdict && !error) {
     return ["busy", make("p", "actions", "Checking\u2026", button("Stop", actions.stop))];
+  }
   if (error?.reason === "stopped") return ["", "The check was stopped."];
   if (error && !(error instanceof Interrupted)) return ["", error.message];
   if (verdict?.right) return isOld ? ["old", OLD] : ["right", ...right(exercise, verdict, actions.next)];

@@ -81,8 +81,9 @@ export async function upload(exercises, files) {
   const found = exercises.filter((exercise) => exercise.number in answers);
   const changed = found.filter((exercise) => !isSaved(exercise, answerTo(exercise)));
   const replaced = changed.filter(isStarted);
-  if (replaced.length && !confirm(`Replace your work on ${names(replaced)}?`))
+  if (replaced.length && !confirm(`Replace your work on ${names(replaced)}?`)) {
     return notify("Nothing was loaded.");
+  }
   for (const exercise of changed) save(exercise, { ...answerTo(exercise), passed: false });
 
   const absent = Object.keys(answers).filter(

@@ -105,8 +105,9 @@ export function writeView({ chapters, exercises }) {
   const isWaiting = (check) => check !== undefined && !check.verdict && !check.error;
 
   function stop() {
-    for (const check of [...checks.values()].filter(isWaiting))
+    for (const check of [...checks.values()].filter(isWaiting)) {
       check.error = { reason: "stopped", message: "" };
+    }
     stopChecks();
     paint();
   }
