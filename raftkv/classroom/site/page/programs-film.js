@@ -5,6 +5,7 @@ import { prefersStill } from "./film.js";
 import { button } from "./widgets.js";
 
 const FRAME_MILLISECONDS = 1100;
+const PHONE_LINES = 15; // more lines of code fit on a phone only in smaller type
 
 export const captionOf = (film, position) => [
   make("span", "counter", `${position}/${film.lastPosition}`),
@@ -215,6 +216,7 @@ export class ProgramFilm {
       source.split("\n").map((line) => line.length),
     );
     this.root.style.setProperty("--columns", Math.max(...lengths) + 6);
+    this.root.classList.toggle("long", lengths.filter(Boolean).length > PHONE_LINES);
     return Object.entries(listings).flatMap(([name, source]) => {
       const programs = frame.programs.filter((program) => program.listing === name);
       if (programs.length === 0) return [];
