@@ -11,7 +11,8 @@ TIMEOUT_SECONDS = 60
 """Timeout for every expectation."""
 
 UNREACHABLE = re.compile(
-    r"net::ERR_(CONNECTION_(REFUSED|RESET|CLOSED)|INCOMPLETE_CHUNKED_ENCODING|EMPTY_RESPONSE)"
+    r"net::ERR_(CONNECTION_(REFUSED|RESET|CLOSED)|SOCKET_NOT_CONNECTED"
+    r"|INCOMPLETE_CHUNKED_ENCODING|EMPTY_RESPONSE)"
 )
 """Errors that the browser logs when a member is killed. A page cannot suppress them."""
 

@@ -227,7 +227,7 @@ def test_looking_adds_no_moves_and_no_ticks(reader):
 
     def in_challenge(action):
         def act():
-            if not reader.page.url.endswith(address):
+            if reader.page.evaluate("location.hash") != f"#{address}":
                 visit(reader.page, address)
             action()
 
@@ -239,7 +239,7 @@ def test_looking_adds_no_moves_and_no_ticks(reader):
     @in_challenge
     def reveal():
         for _ in range(reader.random.randint(1, 3)):  # fewer than the solution has moves
-            if reader.page.url.endswith(address):
+            if reader.page.evaluate("location.hash") == f"#{address}":
                 reader.page.keyboard.press("ArrowRight")
 
     def back_from_a_chapter():

@@ -10,7 +10,7 @@ export function contactOf(members) {
   return leaders[0] ?? up[0] ?? members[0];
 }
 
-// `removed` says of each removed member whether it has stopped, which it does for good. `parts` are the core's
+// `removed` says of each removed member whether it has stopped, which is permanent. `parts` are the core's
 // features, and `command` is what a write would send.
 export function memberMoves(name, members, removed, parts, command) {
   if (removed[name]) return [];
