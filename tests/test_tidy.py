@@ -24,6 +24,7 @@ NOT_IMPORTED = {
     "raftkv.classroom.rehearse": "started, not imported",
     "raftkv.classroom.grading.worker": "started, not imported",
     "raftkv.classroom.site.compiler": "Pyodide imports it while the site is built",
+    "raftkv.classroom.site.worker": "the site's Web Worker imports it",
 }
 """Modules that no other one imports, and why."""
 

@@ -16,6 +16,7 @@ not know where a document comes from. A document is plain JSON::
       "failure": {...} or null,
       "chapters": [{"step": 7, "text": "..."}],    optional: narration, with the last step that it covers
       "reference": {...},                          optional: a correct run with the same chapters
+      "shown": 12,                                 optional: the step at which the page opens
       "checked": false                             optional: nothing was checked, so no verdict is shown
     }
 
@@ -78,7 +79,8 @@ PANEL_SCRIPTS = ("head.js", "stage.js", "diagram-layout.js", "diagram.js", "step
 SCRIPTS = (*CLUSTER_SCRIPTS, "cursor.js", "playback.js", "controls.js", *PANEL_SCRIPTS, "app.js")
 """Assets of a recorded run. They are joined into one style and one script."""
 
-LIVE_SCRIPTS = ("recording.js", "store.js", "faults.js", "live.js")
+LIVE_PANEL_SCRIPTS = ("member-table.js", "requests.js", "store.js", "faults.js")
+LIVE_SCRIPTS = ("recording.js", "api.js", "members.js", *LIVE_PANEL_SCRIPTS, "live.js")
 """Scripts that the live page adds."""
 
 Document = dict[str, Any]

@@ -182,6 +182,18 @@ def test_any_way_to_the_goal_counts(address):
     assert repeated["turningPoint"]["server"]
 
 
+@pytest.mark.parametrize(
+    "moves",
+    [
+        "isolate n1; timeout n2; write; reconnect n1; read n2; read n1",
+        "isolate n1; read n1; timeout n2; write; read n1",
+    ],
+)
+def test_the_rule_is_pointed_out_at_the_read_that_was_stale(moves):
+    repeated = repetition(challenge("reads-and-retries/2"), moves.split("; "))
+    assert repeated["turningPoint"] == {"position": repeated["ends"][-1], "server": "n1", "index": 0}
+
+
 def test_the_rule_is_pointed_out_although_a_crash_has_made_the_two_runs_equal_again():
     repeated = repetition(challenge("committing/3"), UNPLANNED["committing/3"].split("; "))
     assert repeated["turningPoint"] == {"position": repeated["ends"][1], "server": "n1", "index": 0}
@@ -278,7 +290,9 @@ def test_a_state_that_looks_like_a_win_is_explained(address, moves, reason):
         ("committing/3", "wait", "Only a server that has x=1 can still win"),
         ("committing/3", "crash n1; deliver all", "no OK will come"),
         ("committing/3", "drop n1->n3 1; timeout n5; deliver all; timeout n5; wait", "x=1 is gone"),
-        ("years/3", "remove n3", "at most two members"),
+        ("years/3", "remove n3", "At most two members"),
+        ("years/3", "remove n2; remove n3; write", "At most two members"),
+        ("years/3", "isolate n3; remove n3; write", "At most two members"),
     ],
 )
 def test_an_attempt_that_can_no_longer_succeed_says_so(address, moves, reason):

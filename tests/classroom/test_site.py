@@ -20,7 +20,7 @@ from raftkv.classroom.allowed_modules import ALLOWED_MODULES
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.lecture import LECTURES
 from raftkv.classroom.site import builder, bytecode, packages, runtime
-from raftkv.classroom.site.calls import Player, call, pack, unpack
+from raftkv.classroom.site.calls import Player, call, unpack
 from raftkv.classroom.site.chapter import read_chapters
 from raftkv.classroom.site.front import SERVERS, FrontCluster, play_clicks
 from raftkv.classroom.site.packages import Package, fetch
@@ -221,9 +221,13 @@ def test_uploads_are_read_as_grade_reads_them():
     def encoded(data):
         return base64.b64encode(data).decode()
 
+    packed = BytesIO()
+    with ZipFile(packed, "w") as archive:
+        archive.writestr("ex02_vote.py", "# é\n")
+        archive.writestr("ex03_win.py", "one")
     found = unpack(
         [
-            ("answers.zip", pack({"ex02_vote.py": "# é\n", "ex03_win.py": "one"})),
+            ("answers.zip", encoded(packed.getvalue())),
             ("ex03_win (1).py", encoded(b"two")),
             ("EX06-commit.py", encoded("six".encode("utf-16"))),
             ("notes.txt", encoded(b"hello")),

@@ -3,12 +3,10 @@
 Python takes seconds to start, so the tests share one page.
 """
 
-import base64
 import json
 import re
 import subprocess
 import sys
-import zlib
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
@@ -19,7 +17,7 @@ from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.wheel import WHEEL_NAME
 from raftkv.lab.invariants.rules import RULES
 from tests.classroom.answers import COUNTS_OLD_TERMS
-from tests.page.course import START_MILLISECONDS, assert_servers_apart, click, visit
+from tests.page.course import START_MILLISECONDS, assert_servers_apart, click, link_to, visit
 from tests.page.tab import PROJECTOR, assert_on_first_screen
 
 pytestmark = pytest.mark.e2e
@@ -54,12 +52,6 @@ def verdict(page, number, source):
 
 def member(page, name):
     return page.locator(f"#play-view [data-member={name}]")
-
-
-def link_to(core, script):
-    """Return the address that Share makes."""
-    packed = base64.urlsafe_b64encode(zlib.compress("\n".join(script).encode())).decode()
-    return f"play/run/{core}/{packed.rstrip('=')}"
 
 
 def test_a_teachers_site_has_no_wheel_unless_asked(page, course_url):

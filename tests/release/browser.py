@@ -134,6 +134,7 @@ def record_progress(page):
     done, current = ["one-server", "elections"], "committing"
     for name in done:
         visit(page, f"learn/{name}/99")
+        page.locator("#dots a").last.click()  # an address alone finishes no chapter
         expect(page.locator("#screen-title")).to_have_text("What you found out")
     visit(page, f"learn/{current}/1")
     while page.url.endswith("/1"):

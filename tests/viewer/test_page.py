@@ -217,7 +217,7 @@ def test_live_page_policy_covers_every_script_and_style() -> None:
     text, policy = live_page().html.decode("ascii"), live_page().policy
     scripts = re.findall(r"<script(?: id=\"\w+\")?>(.*?)</script>", text, re.S)
     styles = re.findall(r"<style(?: id=\"\w+\")?>(.*?)</style>", text, re.S)
-    assert (len(scripts), len(styles)) == (5, 2)
+    assert (len(scripts), len(styles)) == (9, 2)
     for part in (*scripts, *styles):
         assert f"'sha256-{base64.b64encode(hashlib.sha256(part.encode()).digest()).decode()}'" in policy
         assert not re.search(r"(inner|outer|Adjacent)HTML|document\.write|\beval\b|Function\(", part)

@@ -9,7 +9,7 @@ from io import BytesIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, cast
-from zipfile import ZIP_DEFLATED, ZipFile
+from zipfile import ZipFile
 
 from raftkv.classroom.exercise import lessons
 from raftkv.errors import ConfigError
@@ -82,15 +82,6 @@ def install(archive: str) -> None:
     with ZipFile(BytesIO(base64.b64decode(archive))) as files:
         files.extractall()
     sys.path_importer_cache.clear()
-
-
-def pack(files: dict[str, str]) -> str:
-    """Return answers, by file name, as a zip archive in base 64."""
-    buffer = BytesIO()
-    with ZipFile(buffer, "w", ZIP_DEFLATED) as archive:
-        for name, source in files.items():
-            archive.writestr(name, source)
-    return base64.b64encode(buffer.getvalue()).decode()
 
 
 def unpack(files: list[tuple[str, str]]) -> dict[str, Any]:
@@ -184,7 +175,6 @@ CALLS: dict[str, Callable[..., Any]] = {
     "click": click,
     "programs": programs,
     "install": install,
-    "pack": pack,
     "unpack": unpack,
     "play": Player().play,
 }

@@ -11,6 +11,7 @@ from raftkv.classroom.exercise import lessons
 from raftkv.classroom.site import calls
 
 IMPORTED_ON_DEMAND = (
+    "raftkv.classroom.site.worker",
     "raftkv.classroom.exercises.ex13_tester.survivors",
     "raftkv.classroom.grading.uploads",
     "raftkv.classroom.site.front",

@@ -295,6 +295,7 @@ class Playground:
             "flights": [flight(message, address) for address, message in messages_in_flight(group)],
             "held": [flight(message, label) for label, message in group.held.items()],
             "cut": [[name(source), name(target)] for source, target in sorted(group.cut)],
+            "removed": self._removed(),
             "data": {
                 name(node): state_text(self._core.state_after(group.members[node].applied))
                 for node in group.running()
@@ -302,6 +303,14 @@ class Playground:
             "news": self._news,
             "violations": list(self._violations.values()),
             "stopped": self.stopped,
+        }
+
+    def _removed(self) -> dict[str, bool]:
+        """Return whether each removed member has stopped, by its name."""
+        group = self.group
+        listed = {node for one in group.leaders() for node in group.members[one].status.configuration.removed}
+        return {
+            name(node): one.removed for node, one in group.members.items() if one.removed or node in listed
         }
 
 

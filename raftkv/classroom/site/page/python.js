@@ -82,6 +82,9 @@ function start() {
 function interrupt(reason, message = "") {
   if (!pending) return;
   const { name, reject } = pending;
+  // A worker can still report an error while it is being ended. That must not be taken for the next one's.
+  worker.onmessage = null;
+  worker.onerror = (event) => event.preventDefault();
   worker.terminate();
   worker = null;
   pending = null;
