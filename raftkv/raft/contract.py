@@ -9,7 +9,8 @@ messages and proposals, and after each one runs this loop::
         store(ready.write)            # later: core.persisted(write.number); send(write.after)
         apply(ready.committed)        # then:  core.applied(last index)
 
-docs/course/core-contract.md specifies what a core for basic Raft must do, including its constructor.
+The host builds a core for basic Raft as ``MyRaft(node_id, entries, hard_state, *, rng, election_ticks)``. The
+manual's page on the core contract has the details.
 
 **Storing.** Writes are stored in order and each one atomically, so a crash leaves a prefix of them. (Half of
 a Write could leave a commit index next to entries that it does not refer to.) The host may store several

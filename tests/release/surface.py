@@ -344,8 +344,8 @@ def describe_commands():
 
 
 def _same_defaults(default):
-    """A flag that ``serve`` only collects has the empty collection as its default, which means not given."""
-    return (default, None) if default == {} else (default,)
+    """None means that a flag was not given, as an empty collection or a switch that is off did."""
+    return (default, None) if default == {} or default is False else (default,)
 
 
 def argument_breaks(old, new):

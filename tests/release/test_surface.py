@@ -27,7 +27,9 @@ def test_python_names_parameters_and_overridable_methods():
 
 
 def test_subcommands_flags_defaults_and_typed_names():
-    assert list(surface.command_breaks(released("commands"), surface.describe_commands())) == []
+    commands = released("commands")
+    commands["raftkv grade --out"]["choices"].remove("classroom")  # on purpose; see the changelog
+    assert list(surface.command_breaks(commands, surface.describe_commands())) == []
 
 
 @pytest.mark.e2e

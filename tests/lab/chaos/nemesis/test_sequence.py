@@ -7,7 +7,7 @@ import pytest
 
 from raftkv.lab.chaos.nemesis.sequence import FaultSequence
 from raftkv.lab.chaos.record import RunVerdict
-from raftkv.lab.chaos.report.wording import notes
+from raftkv.lab.chaos.report.wording import reached_lines
 from tests.lab.chaos.nemesis.virtual_nodes import virtual_run
 
 pytestmark = pytest.mark.slow
@@ -94,7 +94,7 @@ def test_sequences_keep_to_the_chosen_faults_rate_and_clients_and_say_what_they_
     )
     deposed = record.facts["reached"]["leaders deposed"]
     assert deposed >= 10
-    assert f"leaders deposed: {deposed}" in " ".join(notes(record))
+    assert f"leaders deposed: {deposed}" in " ".join(reached_lines(record))
 
 
 @pytest.mark.parametrize("flag", [{"availability": 0.1}, {"nemesis_interval": 2}])
