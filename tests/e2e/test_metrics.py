@@ -59,6 +59,7 @@ NOT_HERE = {
 OWN = {
     "raftkv_step_duration_seconds": "histogram",
     "raftkv_open_streams": "gauge",
+    "raftkv_voters": "gauge",
     "raftkv_refused_total": "counter",
     "raftkv_log_lines_dropped_total": "counter",
     "etcd_server_healthcheck": "gauge",  # etcd has these two since 3.5.11
