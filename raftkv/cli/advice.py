@@ -55,7 +55,11 @@ def local_advice(error: Exception, arguments: argparse.Namespace) -> str:
     match type(error).__name__:
         case "NoCluster":
             from raftkv.lab.cluster.advice import for_missing_cluster  # slow to import
+            from raftkv.lab.cluster.layout import nearest_root
 
+            nearest = nearest_root(os.environ, Path.cwd())
+            if not arguments.data and nearest != cluster_directory(arguments):
+                return f"if you mean the cluster of a parent directory, add: --data {quote(str(nearest))}"
             return for_missing_cluster()
         case "PermissionError" if not arguments.data:
             from raftkv.lab.cluster.layout import MARKER
@@ -229,7 +233,8 @@ def _data_option(
     from raftkv.lab.cluster.layout import MARKER, default_root, nearest_root
 
     directory = cluster_directory(arguments)
-    if not arguments.data and not os.path.exists(directory / MARKER):  # noqa: PTH110 - it must not raise
+    is_here = not arguments.data and directory == default_root(os.environ, Path.cwd())
+    if is_here and not os.path.exists(directory / MARKER):  # noqa: PTH110 - it must not raise
         return {}
     stays_here = (
         words[0] in ("up", "clean") or [*words[:2]] == ["kube", "up"] or ("down" in words and deletes)

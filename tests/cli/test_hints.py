@@ -123,6 +123,8 @@ def test_from_a_subdirectory_only_hints_that_create_or_delete_name_the_cluster(h
     assert suggest("status", "restart n1; up; kube up") == "restart n1; up --data ROOT; kube up --data ROOT"
     assert suggest("status", "clean") == "clean --data ROOT"
     assert suggest("clean", "up") == "up"
+    (here.root / layout.MARKER).unlink()
+    assert suggest("doctor", "up --restore backup") == "up --restore backup --data ROOT"
 
 
 def test_advice_to_delete_outlasts_the_variable(here):

@@ -203,10 +203,11 @@ def unused_path(path: Path) -> Path:
 
 
 def moving_aside(directory: Path, beside: Path) -> ShellLine:
-    """Return the step that keeps a directory under the name of ``beside``, with ``.old`` after it."""
-    cwd, paths = Path.cwd(), (directory, unused_path(Path(f"{beside}.old")))
-    shown = [str(path.relative_to(cwd) if path.is_relative_to(cwd) else path) for path in paths]
-    return ShellLine(console.join(["mv", *shown]))
+    """Return the step that keeps a directory under the name of ``beside``, with ``.old`` after it.
+
+    Its paths are absolute, because the ``remove`` that follows it also works in a subdirectory.
+    """
+    return ShellLine(console.join(["mv", str(directory), str(unused_path(Path(f"{beside}.old")))]))
 
 
 def commands(steps: Iterable[str]) -> str:

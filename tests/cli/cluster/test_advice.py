@@ -87,7 +87,7 @@ def test_advice_for_a_lost_majority_recovers_from_a_learner_that_is_ahead(comman
     command("restart", "n1")
     said = command("doctor").stdout
     assert "has only the log of n4, so acknowledged writes may be lost" in said
-    assert "mv .raftkv/n1/data .raftkv/n1.old" in said
+    assert f"mv {command.root}/n1/data {command.root}/n1.old" in said  # they may be pasted in a subdirectory
     follow(command, "is missing from")
     assert must(command, "get", "shape") == "shape\nround\n"
 

@@ -96,7 +96,9 @@ def test_another_users_cluster_above_is_not_used(below, usual, monkeypatch):
 
 def test_the_nearest_cluster_above_is_found_but_not_cleaned(below, tmp_path):
     assert below.json("ps")[0]["data"] == str(tmp_path / ".raftkv/n1/data")
-    assert below("clean", "--yes").returncode == Exit.NOT_FOUND
+    refusal = below("clean", "--yes")
+    assert refusal.returncode == Exit.NOT_FOUND
+    assert f"--data {tmp_path / '.raftkv'}" in refusal.stderr
     assert below("ps", RAFTKV_DATA=".raftkv").returncode == Exit.NOT_FOUND
     assert (tmp_path / ".raftkv" / layout.MARKER).exists()
 
