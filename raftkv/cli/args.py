@@ -208,7 +208,9 @@ class Parser(argparse.ArgumentParser):
         if unknown and self.overrides and _closest(words[0], self.overrides):
             self.reject_subcommand(words[0])
         if unknown:
-            self.error(f"unrecognized arguments: {' '.join(unknown)}")
+            may_be_value = self._intermixed and unknown[0].startswith("-") and "--" not in words
+            hint = "; write -- before a key or value that begins with a dash" if may_be_value else ""
+            self.error(f"unrecognized arguments: {' '.join(unknown)}{hint}")
         return namespace, unknown
 
     def _check_value(self, action: argparse.Action, value: Any) -> None:

@@ -256,3 +256,10 @@ def test_a_switch_that_is_false_overrides_its_variable(monkeypatch):
     line = ["get", "a", "--cacert", "ca.pem"]
     assert _given_tls(build_parser().parse_args(line)).trusts_all
     assert not _given_tls(build_parser().parse_args([*line, "--insecure-skip-tls-verify=false"])).trusts_all
+
+
+def test_a_value_with_a_dash_is_told_what_it_needs(capsys):
+    with pytest.raises(SystemExit):
+        build_parser().parse_args(["put", "k", "-Xmx1g"])
+    assert "write -- before" in capsys.readouterr().err
+    assert build_parser().parse_args(["put", "k", "--", "-Xmx1g"]).value == "-Xmx1g"
