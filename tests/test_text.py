@@ -83,6 +83,10 @@ def test_a_file_may_be_in_windows_1252_or_the_systems_code_page(system, encoding
     assert decode(text.encode()) == text
 
 
+def test_a_bom_is_no_part_of_a_file_that_goes_on_in_a_code_page():
+    assert decode("name\n".encode("utf-8-sig") + "Anna Müller\n".encode("cp1252")) == "name\nAnna Müller\n"
+
+
 def test_only_a_code_page_gets_a_warning_and_only_once():
     program = """
 from raftkv.text.files import decode

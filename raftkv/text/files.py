@@ -9,7 +9,7 @@ import json
 import locale
 import re
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import cache
 from io import BytesIO
 from typing import IO, Any
@@ -45,7 +45,14 @@ class TextError(ValueError):
         return f"line {self.line}: {self.reason}" if self.line else self.reason
 
 
-def decode(data: bytes, name: str = "") -> str:
+@cache  # a command may read a file several times
+def _warn_once(text: str) -> None:
+    import logging  # without a handler, it prints the line on stderr
+
+    logging.getLogger(__name__).warning("raftkv: %s", text)
+
+
+def decode(data: bytes, name: str = "", warn: Callable[[str], None] = _warn_once) -> str:
     """Return the text of a file, without its BOM and with LF line ends. Raises TextError.
 
     Besides Unicode, it may be in Windows-1252 or in this system's code page. Since a code page is only a
@@ -65,11 +72,14 @@ def decode(data: bytes, name: str = "") -> str:
     if (encoding := found["encoding"]) is None:
         raise TextError(0, f"not plain text in a known encoding ({found['mime_type']}); save it as UTF-8")
     try:
-        text = _plain(data.decode(encoding))
+        # A line in a code page may have been appended to a file with a BOM.
+        text = _plain(data.removeprefix(codecs.BOM_UTF8).decode(encoding))
     except UnicodeDecodeError as error:
         raise _damaged(error, 0) from None
     if name and encoding not in UNICODE:
-        _warn_of_code_page(name, encoding)
+        shown = name if name.isprintable() else ascii(name)
+        code_page = encoding.replace("cp125", "Windows-125")
+        warn(f"{shown} is not Unicode, and was read as {code_page}; if letters are wrong, save it as UTF-8")
     return text
 
 
@@ -95,17 +105,6 @@ def _plain(text: str) -> str:
     if text.startswith("{\\rtf"):
         raise TextError(0, "this is a rich text document; save it as plain text in UTF-8")
     return text.removeprefix(_BOM).replace(f"\n{_BOM}", "\n")  # concatenated files have a BOM each
-
-
-@cache  # a command may read a file several times
-def _warn_of_code_page(name: str, encoding: str) -> None:
-    import logging  # without a handler, it prints the line on stderr
-
-    logging.getLogger(__name__).warning(
-        "raftkv: %s is not Unicode, and was read as %s; if letters are wrong, save it as UTF-8",
-        name if name.isprintable() else ascii(name),
-        encoding.replace("cp125", "Windows-125"),
-    )
 
 
 class LineReader:

@@ -217,6 +217,9 @@ def test_notices_and_errors_have_the_format_of_the_log(capsys, monkeypatch, tmp_
     assert main(["--max-wals=5", "--name="]) == 1
     lines = capsys.readouterr().err.splitlines()
     assert [json.loads(line)["level"] for line in lines] == ["warn", "warn", "error"]
+    (tmp_path / "etcd.yml").write_text("# Anna Müller's member\nsnapshot-count: many\n", encoding="cp1252")
+    assert main(["--config-file=etcd.yml"]) == 1
+    assert "etcd.yml is not Unicode" in json.loads(capsys.readouterr().err.splitlines()[1])["msg"]
     (tmp_path / "etcd.yml").write_text("log-format: console\nsnapshot-count: many\n")
     assert main(["--config-file=etcd.yml"]) == 1
     assert [line.split()[0] for line in capsys.readouterr().err.splitlines()] == ["raftkv:"] * 2

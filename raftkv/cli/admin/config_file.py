@@ -115,7 +115,7 @@ def read_config_file(path: str, warn: Warn) -> tuple[dict[str, str], dict[str, i
             raise ConfigError(
                 f"{path} is larger than {MAX_FILE_BYTES >> 10} KiB: it is not a configuration file"
             )
-        flags, lines = _flags(_root(decode(data, path)), lambda text: warn(f"{path}, {text}"))
+        flags, lines = _flags(_root(decode(data, path, warn)), lambda text: warn(f"{path}, {text}"))
     except OSError as error:
         raise ConfigError(f"--config-file {path}: {error.strerror or error}") from error
     except (TextError, _BadLine) as error:

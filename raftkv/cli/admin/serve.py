@@ -17,7 +17,7 @@ from raftkv.cli.version import etcd_version_text
 from raftkv.errors import ConfigError
 from raftkv.platform import signals
 from raftkv.server.logs.sink import nonblocking_stderr
-from raftkv.server.logs.zap import WARNING_PREFIX
+from raftkv.server.logs.zap import ZapStream
 from raftkv.server.runtime.gc import gc_suspended
 from raftkv.text.switches import parse_switch
 
@@ -44,7 +44,10 @@ def run(arguments: argparse.Namespace) -> int:
 
 def warn(text: str) -> None:
     """Print a warning about the configuration."""
-    print_stderr(WARNING_PREFIX + text)
+    if isinstance(sys.stderr, ZapStream):
+        sys.stderr.log("warning", text)
+    else:
+        print_stderr(f"raftkv: warning: {text}")
 
 
 def _warn_of_variables(environ: Mapping[str, str]) -> None:

@@ -9,9 +9,7 @@ from datetime import UTC, datetime
 from pathlib import PurePath
 from typing import Final, TextIO
 
-WARNING_PREFIX: Final = "raftkv: warning: "
-
-_FORWARDERS: Final = frozenset({"_caller", "zap_fields", "emit", "write", "print_stderr", "warn"})
+_FORWARDERS: Final = frozenset({"_caller", "zap_fields", "emit", "log", "write", "print_stderr", "warn"})
 """Functions that only pass a message on, and so are not its caller."""
 
 
@@ -54,11 +52,14 @@ class ZapStream(io.TextIOBase):
             if text.endswith("\n"):
                 message, self._unfinished = self._unfinished.rstrip(), ""
                 if message:
-                    is_warning = "warning: " in message.partition("\n")[0].lower()
-                    level = "warning" if is_warning else "error"
-                    fields = zap_fields(level, datetime.now(UTC), message.removeprefix(WARNING_PREFIX))
-                    self.target.write(json.dumps(fields, separators=(",", ":")) + "\n")
+                    is_from_warnings_module = "Warning: " in message.partition("\n")[0]
+                    self.log("warning" if is_from_warnings_module else "error", message)
         return len(text)
+
+    def log(self, level: str, message: str) -> None:
+        """Write a message as one log line."""
+        fields = zap_fields(level, datetime.now(UTC), message)
+        self.target.write(json.dumps(fields, separators=(",", ":")) + "\n")
 
 
 def plain_stderr() -> TextIO:

@@ -63,17 +63,22 @@ def read(tmp_path):
         FILE,
         FILE.replace("\n", "\r\n").encode("utf-8-sig"),
         FILE.encode("utf-16"),
-        FILE.encode("cp1252"),
         f"---\n{FILE}---\n",
         FILE.replace("data-dir", "Data-Dir"),
         FILE.replace("8589934592", "8.589934592e+09"),
         FILE + "name: 010\n",
         json.dumps(yaml.load(FILE, yaml.BaseLoader), indent=2),
     ],
-    ids=["plain", "CRLF", "UTF-16", "cp1252", "markers", "case", "float", "same twice", "JSON strings"],
+    ids=["plain", "CRLF", "UTF-16", "markers", "case", "float", "same twice", "JSON strings"],
 )
 def test_the_same_settings_in_other_forms(read, content):
     assert read(content) == (FLAGS, [])
+
+
+def test_a_code_page_is_read_with_a_warning(read):
+    flags, (warning,) = read(FILE.encode("cp1252"))
+    assert flags == FLAGS
+    assert "was read as Windows-1252" in warning
 
 
 def test_a_list_of_urls_may_be_folded_over_lines(read):

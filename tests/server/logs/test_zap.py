@@ -3,6 +3,7 @@
 import io
 import json
 import logging
+import warnings
 from datetime import datetime
 
 from raftkv.server.config import Config
@@ -24,9 +25,14 @@ def test_an_event_has_etcds_keys_and_then_its_own():
 def test_other_output_becomes_one_line_for_each_message():
     lines = io.StringIO()
     stream = ZapStream(lines)
-    print("raftkv: warning:", 'a "notice"', file=stream)
+    stream.log("warning", 'a "notice"')
+    stream.write(warnings.formatwarning("old", DeprecationWarning, "a.py", 1, ""))
     logger = logging.Logger("library")
     logger.addHandler(logging.StreamHandler(stream))
     logger.error("it failed", exc_info=KeyError("k"))
     found = [(one["level"], one["msg"]) for one in map(json.loads, lines.getvalue().splitlines())]
-    assert found == [("warn", 'a "notice"'), ("error", "it failed\nKeyError: 'k'")]
+    assert found == [
+        ("warn", 'a "notice"'),
+        ("warn", "a.py:1: DeprecationWarning: old"),
+        ("error", "it failed\nKeyError: 'k'"),
+    ]
