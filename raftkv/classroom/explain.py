@@ -13,6 +13,7 @@ from raftkv.classroom.card import Card, CardStep, Line
 from raftkv.classroom.claims import CONTRACT, PURE
 from raftkv.classroom.script import CodeLine, Failure, Stage, play
 from raftkv.classroom.spec.states import common_prefix
+from raftkv.lab.rafttest.describe import RoutineLine
 from raftkv.lab.rafttest.shrink import Script
 
 MakeStage = Callable[[str], Stage]
@@ -144,7 +145,7 @@ def _last(places: list[str]) -> str:
 
 
 def _is_routine(line: str) -> bool:
-    return " Heartbeat" in line or "for the order only" in line or ACCESSOR.search(line) is not None
+    return isinstance(line, RoutineLine) or ACCESSOR.search(line) is not None
 
 
 def _events(step: CardStep) -> tuple[str, ...]:

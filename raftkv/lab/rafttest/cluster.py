@@ -569,7 +569,7 @@ class CoreCluster:
         target = message.target
         core = self.members[target].core if target in self.members else None
         if self.narrate:
-            self.narrate(describe_message(message) + ("" if core else " (lost)"))
+            self.narrate(describe_message(message, is_lost=core is None))
         if core is None:
             self.tracer.lost(message, f"{name(target)} is down")
             return
@@ -581,7 +581,7 @@ class CoreCluster:
         message = self._take(source, target, position)
         self.tracer.lost(message, "dropped")
         if self.narrate:
-            self.narrate(f"{describe_message(message)} (lost)")
+            self.narrate(describe_message(message, is_lost=True))
 
     def duplicate(self, source: int, target: int, position: int = 0) -> None:
         """Append a copy of a message to its link's queue."""

@@ -83,10 +83,16 @@ def describe_entries(entries: Sequence[Entry]) -> str:
     return f"[{', '.join(shown)}]"
 
 
-def describe_message(message: Message) -> str:
+class RoutineLine(str):
+    """A line that reports of a failure leave out: a heartbeat, its reply, or a write of nothing."""
+
+
+def describe_message(message: Message, *, is_lost: bool = False) -> str:
     """Return e.g. ``n1 -> n2 RequestVote term 2, last 1:1``. Log positions are ``index:term``."""
     kind = type(message).__name__
-    return f"{name(message.source)} -> {name(message.target)} {kind} {_describe_content(message)}"
+    line = f"{name(message.source)} -> {name(message.target)} {kind} {_describe_content(message)}"
+    line += " (lost)" if is_lost else ""
+    return RoutineLine(line) if isinstance(message, Heartbeat | HeartbeatReply) else line
 
 
 def _describe_content(message: Message) -> str:  # noqa: C901 (a flat table)
@@ -151,7 +157,8 @@ def describe_write(node_id: int, write: Write) -> str:
         parts.append(f"cut from {write.truncate_from} on")
     if write.entries:
         parts.append(f"entries {describe_entries(write.entries)}")
-    return f"{name(node_id)} writes #{write.number}: {', '.join(parts) or 'nothing, for the order only'}"
+    line = f"{name(node_id)} writes #{write.number}: {', '.join(parts) or 'nothing, for the order only'}"
+    return line if parts else RoutineLine(line)
 
 
 def describe_status(status: Status) -> str:
