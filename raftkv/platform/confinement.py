@@ -41,6 +41,7 @@ ARCHITECTURES = {"x86_64": 0xC000003E, "aarch64": 0xC00000B7}
 SYSTEM_CALLS = {
     "read": (0, 63),
     "write": (1, 64),
+    "lseek": (8, 62),  # to change the encoding of stdout
     "mmap": (9, 222),
     "mprotect": (10, 226),
     "munmap": (11, 215),
@@ -57,6 +58,7 @@ SYSTEM_CALLS = {
     "uname": (63, 160),
     "getcwd": (79, 17),
     "gettimeofday": (96, 169),
+    "sigaltstack": (131, 132),  # for faulthandler
     "gettid": (186, 178),
     "futex": (202, 98),
     "restart_syscall": (219, 128),

@@ -31,6 +31,11 @@ OPERATORS = (
 )
 
 
+def is_module_name(name: str) -> bool:
+    """Return whether an import statement could have this name."""
+    return all(part.isidentifier() for part in name.split("."))
+
+
 def preload(names: Sequence[str], source: Path, stop: Callable[[str], NoReturn]) -> None:
     """Load these modules from the standard library or an installed package, or give them stand-ins.
 
@@ -107,5 +112,5 @@ class Finder:
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> None:
         """Let the import of a module that does not exist fail as usual."""
-        if name not in self._tried and all(part.isidentifier() for part in name.split(".")):
+        if name not in self._tried and is_module_name(name):
             self._request(name)

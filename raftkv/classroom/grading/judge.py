@@ -50,8 +50,11 @@ MAX_IMPORTS = 100
 BATCH_STUDENTS = 10
 """Answers to one exercise that share a ``Launcher``, whose start costs about as much as half an answer."""
 
-SANDBOX_ERRORS = ("FileNotFoundError", "MemoryError", "OSError", "PermissionError")
-"""Exceptions that an answer may owe to the sandbox."""
+SANDBOX_ERRORS = (
+    *("FileNotFoundError", "MemoryError", "OSError", "PermissionError"),
+    *("importlib.metadata.", "io.UnsupportedOperation", "locale.Error", "zoneinfo."),
+)
+"""The starts of the names of exceptions that an answer may owe to the sandbox, which has no files."""
 
 PLACE = re.compile(r"(?P<file>\w+\.py)(?::(?P<line>\d{1,6}))? (?P<method>.{1,100})")
 """Matches ``file.py:12 method`` and ``file.py method``."""

@@ -15,6 +15,7 @@ from typing import Any, NoReturn
 
 from raftkv.classroom.answer import MAX_LOAD_SECONDS
 from raftkv.classroom.grading.codec import LENGTH_BYTES, MAX_MESSAGE_BYTES, framed
+from raftkv.classroom.grading.imports import is_module_name
 from raftkv.classroom.grading.package import ROOT
 from raftkv.classroom.grading.remote import (
     MALFORMED,
@@ -72,12 +73,7 @@ class Launcher(ExitStack):
             process = subprocess.Popen(  # noqa: S603 (our own module)
                 python.command("-c", START, self._exercise, str(ROOT), first=self._package),
                 cwd=self._package,
-                env={
-                    "PYTHONHASHSEED": "0",
-                    "LC_ALL": "C.UTF-8",
-                    "HOME": str(self._package),
-                    "USER": "student",
-                },
+                env={"PYTHONHASHSEED": "0", "HOME": str(self._package), "USER": "student", "PATH": ""},
                 stdin=theirs.fileno(),
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,
@@ -177,6 +173,8 @@ class Sandbox:
             case "stopped", str(reason):
                 self.stop(reason[:MAX_TEXT_CHARACTERS])
             case "import", str(module):
+                if not is_module_name(module):  # a path would reach beyond the libraries
+                    self.stop(MALFORMED)
                 self.missing_module = module[:MAX_TEXT_CHARACTERS]
                 self.stop(f"it imports too many modules, the last of which is {self.missing_module}")
         return response
