@@ -21,7 +21,7 @@ from raftkv.classroom.grading.submissions import (
     loose_owner,
     other_files,
 )
-from raftkv.classroom.grading.uploads import Upload, list_uploads
+from raftkv.classroom.grading.uploads import Parts, Upload, list_uploads
 from raftkv.errors import ConfigError
 
 WORK = (".py", ".ipynb", ".rar", ".7z", ".tar", ".gz", ".tgz")
@@ -29,6 +29,10 @@ WORK = (".py", ".ipynb", ".rar", ".7z", ".tar", ".gz", ".tgz")
 
 TEMPLATE_FILE = re.compile(r"(.*/)?(README(\.md|\.rst|\.txt)?|ex\d\d_\w+\.md)", re.I)
 """Path of a file that a kit's template repository has beside the stubs."""
+
+MAY_BE_A_CLASSMATES = (
+    "it lies in a directory that may be a classmate's; if it is this student's work, move it to their own"
+)
 
 
 class Student(NamedTuple):
@@ -132,29 +136,59 @@ def _without_roster(source: Path, uploads: Sequence[Upload]) -> Class:
     for label, same_student in by_label.items():
         first = same_student[0]
         row = Row(label, first.name, {first.system: first.id}) if first.system else Row(label)
-        files = _own_files({owner: owners[owner] for owner in same_student}, warnings)
+        files = _own_files({owner: owners[owner] for owner in same_student}, (), warnings)
         students.append(_student(row, source / first.path, files))
     return Class(students, warnings)
 
 
-def _own_files(owners: Mapping[Owner, list[Handed]], warnings: list[str]) -> list[Handed]:
+def _own_files(
+    owners: Mapping[Owner, list[Handed]], suspects: Collection[Owner], warnings: list[str]
+) -> list[Handed]:
     """Return the files of one student's directories, and add a warning for each that is left out.
 
-    A directory beside the student's own may be a classmate's. So nothing in it competes with their answers.
+    A directory beside the student's own may be a classmate's, and so may the parent of any of ``suspects``.
+    Nothing in it competes with their answers. An answer that only a suspect has is for the teacher to decide.
     """
     kept = []
     for owner, files in owners.items():
-        above = [other for other in owners if len(other.parent) < len(owner.parent)]
-        outer = [
-            file for one in above if owner.parent[: len(one.parent)] == one.parent for file in owners[one]
-        ]
-        answered = {number for number, choice in choose_answers(outer).items() if not choice.is_stub}
-        for file in files:
-            if file.upload.exercise in answered:
-                warnings.append(f"{file.upload.path} is not graded: {above[0].path} has an answer of its own")
-            else:
-                kept.append(file)
+        if owner in suspects:
+            better = [other for other in owners if other not in suspects]
+        else:
+            better = [other for other in owners if other.parent in _above(owner.parent)]
+        answers = choose_answers([file for one in better for file in owners[one]])
+        answered = {number for number, choice in answers.items() if not choice.is_stub}
+        for upload, name in files:
+            if upload.exercise in answered:
+                warnings.append(f"{upload.path} is not graded: {better[0].path} has an answer of its own")
+            elif owner not in suspects:
+                kept.append(Handed(upload, name))
+            elif upload.exercise is not None:
+                kept.append(Handed(upload._replace(problem=MAY_BE_A_CLASSMATES), name))
     return kept
+
+
+def _above(directory: Parts) -> list[Parts]:
+    return [directory[:depth] for depth in range(len(directory))]
+
+
+def _suspects(students: Mapping[Owner, str], class_size: int) -> set[Owner]:
+    """Return the owners whose parent may be a classmate's directory. ``students`` has the id of each owner.
+
+    Such a parent lies among the students' own directories: at least as many as it holds, or half of the
+    class. And some classmate has none there.
+    """
+    held = Counter(owner.parent for owner in students)
+    own = defaultdict[Parts, set[str]](set)  # by directory: the students who have their own in it
+    for owner, student in students.items():
+        if not owner.system:
+            own[owner.parent].add(student)
+    return {
+        owner
+        for owner, student in students.items()
+        for outer in _above(owner.parent)
+        if len(own[outer]) >= min(held[owner.parent], class_size / 2)
+        and len(own[outer]) + (student not in own[outer]) < class_size
+    }
 
 
 def _with_roster(source: Path, uploads: Sequence[Upload], rows: Sequence[Row], *, name_absent: bool) -> Class:
@@ -188,8 +222,9 @@ def _with_roster(source: Path, uploads: Sequence[Upload], rows: Sequence[Row], *
     absent = [row.id for row in rows if row.id not in files and row.id not in doubts]
     if absent and name_absent:
         warnings.append(f"no submission was found for: {', '.join(absent)}")
+    suspects = _suspects({owner: student for student, own in files.items() for owner in own}, len(rows))
     students = [
-        _student(row, folders.get(row.id, source), _own_files(files[row.id], warnings))
+        _student(row, folders.get(row.id, source), _own_files(files[row.id], suspects, warnings))
         for row in known.values()
     ]
     return Class([one._replace(doubt=doubts.get(one.id, "")) for one in students], warnings)

@@ -9,7 +9,7 @@ from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading import autograder, similarity
 from raftkv.classroom.grading.formats import feedback
 from raftkv.classroom.grading.judge import Grade
-from raftkv.classroom.grading.roster import Student, read_class
+from raftkv.classroom.grading.roster import Student, is_undecided, read_class
 from raftkv.cli.main import main
 from tests.classroom.grading.submissions import answers_to, hand_in
 
@@ -105,6 +105,39 @@ def test_a_students_folder_hands_in_nothing_for_a_classmate():
     hand_in(Path("class"), {"nils-late/ida": "other = 1"})
     Path("roster.csv").write_text("student\nida\nnils\n")
     assert read_class(Path("class"), Path("roster.csv")).students[0].answers == {}
+
+
+@pytest.mark.parametrize("inside", ["ida", "ida.zip", "Ida_501_assignsubmission_file"])
+@pytest.mark.parametrize("week", ["", "week1/"])
+def test_a_folder_that_names_nobody_earns_a_classmate_no_points(inside, week):
+    hand_in(Path("class"), {f"{week}{name}": "mine = 1" for name in ("bert", "cleo", f"unknown/{inside}")})
+    Path("roster.csv").write_text("student\nida\nbert\ncleo\nnils\n")
+    ida, bert, _, _ = read_class(Path("class"), Path("roster.csv")).students
+    assert not is_undecided(bert, 2)
+    assert is_undecided(ida, 2) and "unknown" in ida.answers[2].problem
+
+
+def test_a_folder_that_names_nobody_does_not_compete_with_an_answer_of_another_week():
+    hand_in(
+        Path("class"), {"one/ida": "mine = 1", "two/bert": "", "two/cleo": "", "two/unknown/ida": "other"}
+    )
+    Path("roster.csv").write_text("student\nida\nbert\ncleo\nnils\n")
+    assert read_class(Path("class"), Path("roster.csv")).students[0].answers[2].source == "mine = 1"
+
+
+def test_a_folder_that_names_nobody_adds_no_exercise_to_a_classmates_own():
+    hand_in(Path("class"), {"ida": RIGHT}, QUIZ)
+    hand_in(Path("class"), {"unknown/ida": "other = 1"})
+    Path("roster.csv").write_text("student\nida\nnils\n")
+    ida, _ = read_class(Path("class"), Path("roster.csv")).students
+    assert is_undecided(ida, 2) and not is_undecided(ida, 0)
+
+
+def test_one_late_student_beside_the_folder_of_the_class_costs_nobody_a_grade():
+    hand_in(Path("class"), {"week1/ida": "i", "week1/bert": "b", "nils": "n"})
+    Path("roster.csv").write_text("student\nida\nbert\nnils\n")
+    students = read_class(Path("class"), Path("roster.csv")).students
+    assert [one.answers[2].source for one in students] == ["i", "b", "n"]
 
 
 @pytest.mark.parametrize(
