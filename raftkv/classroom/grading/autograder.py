@@ -56,6 +56,7 @@ class Test(NamedTuple):
     score: float
     max_score: float
     report: str
+    is_undecided: bool = False
 
 
 def _exercises(settings: Settings, submission: Path) -> tuple[list[Grade], str]:
@@ -71,8 +72,8 @@ def _exercises(settings: Settings, submission: Path) -> tuple[list[Grade], str]:
 
 
 def _exercise_test(result: Grade) -> Test:
-    report = formats.report(result)
-    return Test(formats.name_of(result), result.is_right, result.points, result.max_points, report)
+    name, report = formats.name_of(result), formats.report(result)
+    return Test(name, result.is_right, result.points, result.max_points, report, result.is_undecided)
 
 
 def _owner(submission: Path) -> str:
@@ -126,6 +127,8 @@ def _gradescope_results(tests: Sequence[Test]) -> dict[str, Any]:
 
 
 def _score(tests: Sequence[Test]) -> str:
+    if any(test.is_undecided for test in tests):
+        return "no grade yet"
     return f"{sum(test.score for test in tests):g} of {sum(test.max_score for test in tests):g} points"
 
 
@@ -134,7 +137,8 @@ def job_summary(tests: Sequence[Test], warnings: str = "") -> str:
     lines = [f"# {_score(tests)}", "", "| test | result | points |", "|---|---|---:|"]
     for test in tests:
         result = "passed" if test.passed else "**failed**"
-        lines.append(f"| {test.name} | {result} | {test.score:g} of {test.max_score:g} |")
+        result, score = ("**not graded**", "?") if test.is_undecided else (result, f"{test.score:g}")
+        lines.append(f"| {test.name} | {result} | {score} of {test.max_score:g} |")
     sections = [(test.name, test.report) for test in tests if not test.passed]
     if warnings:
         sections.append(("Files", warnings))
@@ -166,7 +170,8 @@ def main(settings_file: str, directory: str) -> int:
     if settings.exercises:
         grades, warnings = _exercises(settings, submission)
         tests = [_exercise_test(one) for one in grades]
-        results = json.loads(formats.gradescope(grades, single=True)) | {"output": warnings}
+        results = json.loads(formats.gradescope(grades, single=True))
+        results["output"] = f"{results.get('output', '')}\n{warnings}".strip()
     else:
         tests, warnings = _project(settings, submission), ""
         results = _gradescope_results(tests)

@@ -34,6 +34,8 @@ ON_GRADER_PYTHON = (
 
 NOT_GRADED = "Not graded, so your teacher has to decide:"
 
+NOT_FINAL = "The total is not final, because an exercise could not be graded. Tell your teacher."
+
 
 def explained(grade: Grade) -> str:
     """Return the explanation of a failed exercise, or "" if it passed."""
@@ -65,9 +67,11 @@ def name_of(grade: Grade) -> str:
 
 def gradescope(grades: Sequence[Grade], *, single: bool) -> str:
     """Return Gradescope's results.json, or for a class an object with one result per student."""
-    found = {student.id: _gradescope(own) for student, own in by_student(grades)}
-    content = next(iter(found.values())) if single else found
-    return json.dumps(content, indent=2, ensure_ascii=False) + "\n"
+    found: dict[str, Any] = {student.id: _gradescope(own) for student, own in by_student(grades)}
+    if single:  # Gradescope itself reads this, and requires a total
+        (found,) = found.values()
+        found = {"score": total(grade.points for grade in grades), **found}
+    return json.dumps(found, indent=2, ensure_ascii=False) + "\n"
 
 
 def _gradescope(grades: Sequence[Grade]) -> dict[str, Any]:
@@ -77,7 +81,7 @@ def _gradescope(grades: Sequence[Grade]) -> dict[str, Any]:
             "name": grade.title,
             **({} if grade.is_undecided else {"score": grade.points}),
             "max_score": grade.max_points,
-            "status": "passed" if grade.is_right else "failed",
+            **({} if grade.is_undecided else {"status": "passed" if grade.is_right else "failed"}),
             "output": explained(grade),
             "visibility": "visible" if grade.seed is None else "after_published",
         }
@@ -92,6 +96,8 @@ def _gradescope(grades: Sequence[Grade]) -> dict[str, Any]:
         for grade in grades
         if grade.questions
     ]
+    if any(grade.is_undecided for grade in grades):
+        return {"output": NOT_FINAL, "visibility": "visible", "tests": tests}
     return {"score": total(grade.points for grade in grades), "visibility": "visible", "tests": tests}
 
 

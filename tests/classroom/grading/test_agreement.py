@@ -78,6 +78,9 @@ HABITS = [
     "import sys\nDEBUG = '--debug' in sys.argv or sys.stdout.isatty()",
     "from pathlib import Path\nDEBUG = (Path(__file__).resolve().parent / '.debug').is_file()",
     "import os, sys\nsys.path.append(os.path.dirname(os.path.abspath(__file__)))",
+    "import io, sys\nio.TextIOWrapper(sys.stderr.buffer, encoding='utf-8').detach()",
+    "import sys\nsys.__stderr__.reconfigure(encoding='utf-8', errors='backslashreplace')",
+    "import locale, os\nlocale.setlocale(locale.LC_ALL, ''), os.environ['PATH']",
     "import random\nrandom.seed(1)\nrandom.shuffle([1, 2])",
     "import time, datetime\nSTART = time.perf_counter(), datetime.datetime.now().strftime('%H')",
     "import datetime\ndatetime.datetime.strptime('2024', '%Y'), 'a'.encode('cp1250')",
@@ -265,6 +268,7 @@ UNDECIDED = {
     "emil": ("from raftkv.raft.figure2 import Figure2; Figure2()", "raftkv.raft.figure2.Figure2"),
     "finn": ("bytearray(10**10)", "MemoryError"),
     "gina": ("threading.Thread().start()", "thread(), from line 2"),
+    "hugo": ("import locale; locale.setlocale(locale.LC_ALL, 'de_DE.UTF-8')", "locale"),
 }
 
 
@@ -286,7 +290,8 @@ def test_an_undecided_answer_has_no_grade_in_any_format(tmp_path, capsys):
         (warning,) = re.findall(f"warning: ({name}: .*)", errors)
         assert cause in warning and f"<li>{escape(warning)}</li>" in result("class.html")
         assert f"{name},,," in result("grades.csv").splitlines()
-        assert "score" not in json.loads(result("gradescope.json"))[name]["tests"][0]
+        gradescope = json.loads(result("gradescope.json"))[name]
+        assert "score" not in gradescope and not {"score", "status"} & gradescope["tests"][0].keys()
         assert result(f"feedback/{name}.txt").startswith(f"{name}: no grade yet")
     assert result("junit.xml").count("<error ") == result("class.html").count("? of 2") == len(UNDECIDED)
 
@@ -308,3 +313,19 @@ def test_a_kit_explains_a_stop(tmp_path, capsys):
     summary = " ".join(capsys.readouterr().out.split())
     assert NOT_GRADED in summary and "os.remove()" in summary
     assert TO_REPRODUCE not in summary
+    assert summary.startswith("# no grade yet") and "0 of 2" not in summary and "failed" not in summary
+    (tmp_path / "settings.json").write_text(json.dumps({"service": "gradescope", "exercises": [0]}))
+    assert autograder.main(str(tmp_path / "settings.json"), str(tmp_path / "anna")) == 0
+    results = json.loads(capsys.readouterr().out)
+    assert results["score"] == 0 and "not final" in results["output"]
+
+
+@pytest.mark.slow
+def test_an_answer_cannot_pass_a_path_as_a_module(tmp_path):
+    probe = f"""\
+name, finder = {f"raftkv.{tmp_path}"!r}, sys.meta_path[0]
+if name not in finder._tried:
+    finder._request(name)
+"""
+    (result,) = grade(hand_in(tmp_path, {"anna": quiz(probe)}, "ex00_tape.py"), [0], "salt", 1)
+    assert result.stopped
