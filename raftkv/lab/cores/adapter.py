@@ -54,7 +54,7 @@ REFUSALS: dict[str, tuple[type[Exception], str]] = {
 
 NEEDS_PARTS = "needs a class attribute `parts`, a frozenset of Part (empty for plain Raft)"
 
-CONTRACT_PAGE = "see docs/course/core-contract.md"
+CONTRACT_PAGE = "see raftkv.raft.Consensus"
 
 
 def missing_methods(core_class: type, parts: Collection[Part]) -> str:

@@ -222,7 +222,7 @@ def test_a_breach_of_the_contract_is_named(member, detail, tmp_path):
     ],
 )
 def test_a_core_that_lacks_a_method_is_refused_when_it_is_loaded(member, method, tmp_path):
-    with pytest.raises(ConfigError, match=f"MyRaft has no method {method}; see docs/course/core-contract.md"):
+    with pytest.raises(ConfigError, match=f"MyRaft has no method {method}; see raftkv.raft.Consensus"):
         core_named(f"{variant(tmp_path, member)}:MyRaft")
 
 
