@@ -144,23 +144,19 @@ def _missed(found: _Set) -> Iterator[Anomaly]:
     if not missed:
         return
     last_seen = {one: read.operation for read in found.reads for one in read.elements if one in missed}
-    first_missed = _first_misses(found, known)
     calls = [read.operation.call for read in found.reads]
     anomalies = []
     for element in filter(missed.__contains__, found.adds):
         witness, later = known[element], last_seen.get(element)
+        start = bisect_right(calls, returned(witness))
         if later is not None and later.call > missed[element].operation.call:
-            name, read = "stale", first_missed[element]
-            ending, others = f"{_describe(later)} saw it", [witness, later]
+            name, ending, others = "stale", f"{_describe(later)} saw it", [witness, later]
         else:
-            start = max(
-                bisect_right(calls, returned(witness)), bisect_left(calls, later.call) if later else 0
-            )
-            since = (found.reads[number] for number in range(start, len(calls)))
-            name, read = "lost", next(one for one in since if element not in one.elements)
-            ending, others = "no later read saw it", [witness]
-        text = f"{_describe(read.operation)} missed {show(element)}, known since {_describe(witness)}"
-        anomalies.append(Anomaly(name, f"{text}; {ending}", (read.operation, *others)))
+            name, ending, others = "lost", "no later read saw it", [witness]
+            start = max(start, bisect_left(calls, later.call) if later else 0)
+        read = _first_miss(element, (found.reads[number] for number in range(start, len(calls))))
+        text = f"{_describe(read)} missed {show(element)}, known since {_describe(witness)}"
+        anomalies.append(Anomaly(name, f"{text}; {ending}", (read, *others)))
     yield from sorted(anomalies, key=lambda anomaly: returned(anomaly.operations[0]))
 
 
@@ -177,17 +173,15 @@ def _first_witnesses(found: _Set) -> dict[Hashable, Operation]:
     return known
 
 
-def _first_misses(found: _Set, known: dict[Hashable, Operation]) -> dict[Hashable, _Read]:
-    """Map each element to the first read that lacks it: ``_last_misses`` in the other direction."""
-    waiting = list(reversed(known))
-    required: set[Hashable] = set()  # known before the current read began, and in all reads since
-    missed: dict[Hashable, _Read] = {}
-    for read in found.reads:
-        while waiting and returned(known[waiting[-1]]) < read.operation.call:
-            required.add(waiting.pop())
-        missed.update(dict.fromkeys(required - read.elements, read))
-        required &= read.elements
-    return missed
+def _first_miss(element: Hashable, reads: Iterator[_Read]) -> Operation:
+    """Return the read that was first answered without an element. ``reads`` are in call order."""
+    first = next(one.operation for one in reads if element not in one.elements)
+    for read in reads:
+        if read.operation.call > returned(first):
+            break
+        if element not in read.elements:
+            first = min(first, read.operation, key=returned)
+    return first
 
 
 def _last_misses(found: _Set, known: dict[Hashable, Operation]) -> dict[Hashable, _Read]:

@@ -60,7 +60,7 @@ class SetClient(Recorder):
                 message = txn([], [get_all(PREFIX), get(SHARED)])
                 _succeeded, (own_keys, shared_key) = answers_of(message, await port.call(message))
                 added = [number_in(kv.value) for kv in expect_type(RangeResponse, own_keys).kvs]
-                return (*added, *_shared(found_in(shared_key, SHARED)))
+                return tuple(sorted([*added, *_shared(found_in(shared_key, SHARED))]))
         raise unknown_operation(words)
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from raftkv.errors import ConfigError, RequestTimedOut
 from raftkv.lab.checkers import MODELS, Validity, check_list_append
+from raftkv.lab.checkers.formats.records import parse_records
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.registry import CheckOptions
 from raftkv.lab.workloads import NAMES, make
@@ -200,3 +201,10 @@ def test_with_long_holds_a_holder_updates_more_and_a_client_without_the_lock_mov
 
     assert updates_per_hold(True, True) > 3 * updates_per_hold(False, True)
     assert updates_per_hold(True, False) == 0
+
+
+def test_a_read_of_the_set_is_in_numerical_order() -> None:
+    [lines] = play("set").workload.histories(None).values()
+    reads = [one.output for one in parse_records("\n".join(lines), "set").operations if one.output]
+    assert max(map(len, reads)) > 10
+    assert all(list(one) == sorted(one) for one in reads)

@@ -77,12 +77,15 @@ def story(record: Record) -> list[str]:
     of_faults = [(fault, list(_fault_events(fault, faults, symptom.end))) for fault in faults]
     events += [event for _fault, own in of_faults for event in own]
     lines = list(_abridged(_lines(sorted(events, key=attrgetter("time"))), symptom))
+    if symptom.claim:
+        lines.append(symptom.claim)
     if others := sorted({fault.kind for fault, own in of_faults if not own}):
         lines.append(f"other faults in that time: {', '.join(others)}")
     elif not faults:
-        span = f"from {symptom.begin:.1f} s to {symptom.end:.1f} s"
+        begin, end = f"{symptom.begin:.1f} s", f"{symptom.end:.1f} s"
+        span = f"at {end}" if begin == end else f"from {begin} to {end}"
         lines.append(f"no fault was active {span}{_last_fault(record, symptom)}")
-    return [*lines, symptom.claim] if symptom.claim else lines
+    return lines
 
 
 def _last_fault(record: Record, symptom: Symptom) -> str:

@@ -210,7 +210,27 @@ def test_the_recorded_finding_names_the_storys_wrong_answer(check, tmp_path):
     record = check("cas-register", OVERLAPPING)
     [refused] = json.loads((tmp_path / "report.json").read_text())["findings"][0]["refused"]
     assert (refused["process"], refused["returned"]) == (4, record.symptom.end)
-    assert record.facts["story"][-1].endswith("whatever the other requests did")
+
+
+def test_the_claim_follows_the_answers_and_an_instant_is_no_span(check):
+    *_, wrong, claim, faults = check("cas-register", [call(1, 2, "read", None, 5)]).facts["story"]
+    assert "wrong answer" in wrong
+    assert claim == "this answer is wrong, whatever the other requests did"
+    assert faults == "no fault was active at 2.0 s"
+
+
+@pytest.mark.parametrize("last", [[], [7]], ids=["lost", "stale"])
+def test_the_evidence_on_a_set_blames_the_read_that_the_story_blames(last, check):
+    slow, quick = call(2, 2, "read", None, [], until=4), call(3, 3, "read", None, [])
+    record = check("set", [call(1, 1, "add", 7), slow, quick, call(4, 5, "read", None, last)])
+    [anomaly] = record.findings[0].verdict.anomalies
+    assert "wrong answer: c3" in told(record)[-1]
+    assert anomaly.text.startswith("the read of process c3")
+
+
+def test_a_history_without_a_read_is_not_said_to_need_more_steps(check):
+    reasons = check("list-append", [txn(1, 1, ("append", "k", 1))]).reasons
+    assert reasons[-1].endswith("nothing to check: no read succeeded")
 
 
 def test_a_kv_run_gets_a_story_without_padding():
