@@ -27,7 +27,7 @@ class Anomaly(NamedTuple):
 
 
 class Verdict(NamedTuple):
-    """The result of a check, and the number of steps that it took.
+    """The result of a check, and the number of steps that it took. With nothing to check, that is 0.
 
     For an invalid history, ``reason`` is a summary. A linearizability check also sets ``placed``, the longest
     valid order that it found, and ``refused``, the operations that could have come next but contradict it.

@@ -13,6 +13,7 @@ from raftkv.cli.main import main
 from raftkv.lab.chaos.checks.verdict import unchecked, verdict_of, violation
 from raftkv.lab.chaos.recheck import check_again
 from raftkv.lab.chaos.record import FinalState, Record, RunVerdict
+from raftkv.lab.chaos.report import wording
 from raftkv.lab.chaos.report.report_data import repeat_command
 from raftkv.lab.chaos.report.run_dir import RunDirectory, write_run_directory
 from raftkv.lab.chaos.systems.etcd.convergence import MODEL, difference, finding
@@ -158,7 +159,7 @@ def a_record_operation() -> Any:
 
 def test_incomplete_change_log_stays_a_reason(tmp_path: Path) -> None:
     record = a_record()
-    record.reasons = [INCOMPLETE_CHANGE_LOG, "a reason that is recomputed"]
+    record.facts["has_incomplete_change_log"], record.reasons = True, ["a reason that is recomputed"]
     reasons = check_again(written(tmp_path, record)).reasons
     assert INCOMPLETE_CHANGE_LOG in reasons
     assert "a reason that is recomputed" not in reasons
@@ -177,7 +178,8 @@ def test_without_a_change_log_only_mixed_may_skip_revisions(
     workload, error, has_wrong_read, verdict, tmp_path
 ):
     record = a_record()
-    record.facts["workload"], record.error, record.reasons = workload, error, [INCOMPLETE_CHANGE_LOG]
+    record.facts |= {"workload": workload, "has_incomplete_change_log": True}
+    record.error = error
     put_at_revision_9 = Operation(0, 0.1, 0.2, ("put", "k1", "a"), (9, None))
     record.histories["mvcc-kv"] = list(write_history([put_at_revision_9], MvccKv(1)))
     if has_wrong_read:
@@ -186,9 +188,16 @@ def test_without_a_change_log_only_mixed_may_skip_revisions(
     assert check_again(written(tmp_path, record)).verdict is verdict
 
 
-def test_incomplete_change_log_of_the_first_release_stays_a_reason(tmp_path):
+@pytest.mark.parametrize(
+    "reason",
+    [
+        "nobody told all changes, so answers were only held against each other",
+        "the change log is incomplete, so responses were only checked against each other",
+    ],
+)
+def test_incomplete_change_log_of_an_older_release_stays_a_reason(reason, tmp_path):
     record = a_record()
-    record.reasons = ["nobody told all changes, so answers were only held against each other"]
+    record.reasons = [reason]
     assert INCOMPLETE_CHANGE_LOG in check_again(written(tmp_path, record)).reasons
 
 
@@ -221,9 +230,9 @@ def test_edited_write_is_missing_from_the_change_log(tmp_path: Path) -> None:
 
 def test_empty_histories_make_a_run_inconclusive() -> None:
     fine = Verdict(Validity.VALID, 0)
-    assert unchecked([Finding("convergence", fine, 3)]) == ["no client history was checked"]
+    assert unchecked([Finding("convergence", fine, 3)]) == ["no client history was checked; raise --time"]
     assert unchecked([Finding("election", fine, 0), Finding("mvcc-kv", fine, 7)]) == [
-        "election: there was nothing to check"
+        "election: there was nothing to check; raise --time"
     ]
     assert unchecked([Finding("mvcc-kv", fine, 7), Finding("convergence", fine, 0)]) == []
 
@@ -231,7 +240,21 @@ def test_empty_histories_make_a_run_inconclusive() -> None:
 def test_run_without_findings_and_histories_does_not_pass(tmp_path: Path) -> None:
     record = a_record()
     record.histories, record.findings = {}, []
-    assert "no client history was checked" in check_again(written(tmp_path, record)).reasons
+    assert "no client history was checked; raise --time" in check_again(written(tmp_path, record)).reasons
+
+
+@pytest.mark.parametrize(
+    ("model", "steps", "reason", "ending"),
+    [
+        ("operations", 0, "no txn succeeded: nothing to check", "or choose another --workload"),
+        ("custom", 9, "the search budget was spent before all choices were tried", "with more --max-steps"),
+        ("custom", 0, "key steps: no read was answered", "no read was answered"),
+    ],
+)
+def test_the_advice_on_an_undecided_check_ignores_its_words(model, steps, reason, ending, tmp_path):
+    record = a_record()
+    record.findings = [Finding(model, Verdict(Validity.UNKNOWN, steps, reason), 1)]
+    assert wording.reasons(check_again(written(tmp_path, record)))[-1].endswith(ending)
 
 
 @pytest.mark.parametrize("text", ["", "{", "[]", '{"format": "other"}', '{"format": "raftkv-chaos/1"}'])

@@ -11,6 +11,9 @@ from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import Finding
 from raftkv.lab.workloads.timing import timed
 
+OPERATIONS = "operations"
+"""Name of the check that each kind of operation succeeded at least once."""
+
 _OF_HISTORIES = (*MODELS, "echo", CUSTOM)
 
 _PROXIED = {"address": ("clients", {"client-links"}), "peer_address": ("nodes", BETWEEN_NODES)}
@@ -33,12 +36,17 @@ def judge(record: Record, thresholds: Thresholds, logs: Iterable[Path] = ()) -> 
     record.reasons += _bypassed(record)
     record.reasons += shortcomings(figures, thresholds)
     record.reasons += unchecked(record.findings)
-    record.reasons += [
-        f"{one.model}: the check was inconclusive: {one.verdict.reason}"
-        for one in record.findings
-        if one.verdict.validity is Validity.UNKNOWN
-    ]
+    record.reasons += [_undecided(one) for one in record.findings if one.verdict.validity is Validity.UNKNOWN]
     record.verdict = verdict_of(record.findings, record.error, record.reasons)
+
+
+def _undecided(finding: Finding) -> str:
+    reason = f"{finding.model}: the check was inconclusive: {finding.verdict.reason}"
+    if finding.model == OPERATIONS:
+        return f"{reason}; fix that error, or choose another --workload"
+    if finding.verdict.steps:  # a search has given up
+        return f"{reason}; use fewer --clients, or give the history to history check with more --max-steps"
+    return reason
 
 
 def _bypassed(record: Record) -> Iterator[str]:
@@ -61,8 +69,10 @@ def unchecked(findings: Sequence[Finding]) -> list[str]:
     """Return a reason for each empty history, which would be valid whatever the system did."""
     of_histories = [one for one in findings if one.model in _OF_HISTORIES]
     if not of_histories:
-        return ["no client history was checked"]
-    return [f"{one.model}: there was nothing to check" for one in of_histories if not one.operations]
+        return ["no client history was checked; raise --time"]
+    return [
+        f"{one.model}: there was nothing to check; raise --time" for one in of_histories if not one.operations
+    ]
 
 
 def verdict_of(findings: Sequence[Finding], error: str, reasons: Sequence[str]) -> RunVerdict:

@@ -11,7 +11,7 @@ from math import inf
 from random import Random
 from typing import Generic, NamedTuple, TypeVar
 
-from raftkv.lab.chaos.checks.verdict import violation, with_times
+from raftkv.lab.chaos.checks.verdict import OPERATIONS, violation, with_times
 from raftkv.lab.chaos.clients.calls import Call, check_registers, history_lines, is_plainly_invalid
 from raftkv.lab.chaos.clients.generators import Generator, Key, Mix, Request, Source
 from raftkv.lab.chaos.clients.traffic import (
@@ -54,9 +54,6 @@ MISSING_KEY_ATTEMPTS = 2
 
 MAX_WATCHED_CALLS = 2000
 """A register with more operations is checked only after the run, because that would hold up the clients."""
-
-OPERATIONS = "operations"
-"""Name of the check that each kind of operation succeeded at least once."""
 
 AVAILABILITY = "availability"
 """Name of the check for ``--availability``."""

@@ -23,7 +23,10 @@ from raftkv.lab.workloads.port import ChangeHistory
 WATCHING = "watching"
 """Name of the check that every node eventually delivers all revisions to a watch on all keys."""
 
-INCOMPLETE_CHANGE_LOG = "the change log is incomplete, so responses were only checked against each other"
+INCOMPLETE_CHANGE_LOG = (
+    "the change log is incomplete, so responses were only checked against each other; "
+    "leave compact out of --faults, or run on a less busy machine"
+)
 """The reason given for a run that is inconclusive because its change log has gaps."""
 
 POLL_SECONDS = 0.1
