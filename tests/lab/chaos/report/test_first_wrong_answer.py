@@ -219,6 +219,16 @@ def test_the_claim_follows_the_answers_and_an_instant_is_no_span(check):
     assert faults == "no fault was active at 2.0 s"
 
 
+def test_a_refused_cas_is_asked_before_the_read_that_saw_its_value(check):
+    cas = call(2, 2, "cas", [5, 6], False, until=2.04)
+    lines = told(check("cas-register", [call(1, 1, "write", 5), cas, call(3, 2.01, "read", None, 6)]))
+    assert lines[-3:] == [
+        "2.0 s  c2 asks n2 to change key k from 5 to 6",
+        "2.0 s  c3 asks n3 to read key k: 6",
+        "2.0 s  wrong answer: c2 gets the answer to its cas: it does not have that value",
+    ]
+
+
 @pytest.mark.parametrize("last", [[], [7]], ids=["lost", "stale"])
 def test_the_evidence_on_a_set_blames_the_read_that_the_story_blames(last, check):
     slow, quick = call(2, 2, "read", None, [], until=4), call(3, 3, "read", None, [])
