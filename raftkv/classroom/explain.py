@@ -18,9 +18,6 @@ from raftkv.lab.rafttest.shrink import Script
 
 MakeStage = Callable[[str], Stage]
 
-ACCESSOR = re.compile(r"\.py:\d+ (status|ready|applied|parts|term|slice|first_index|last_index)\b")
-"""Matches read-only calls into a core written from scratch. Reports omit them: each step has dozens."""
-
 VIOLATOR = re.compile(r"n(\d+): ")
 """Matches the server with which the description of a violated invariant begins."""
 
@@ -102,7 +99,7 @@ def _steps(
 
     def on_command(command: str, lines: list[str]) -> None:
         """Store a finished command as a step, with its events and prints, and reset for the next."""
-        events = list(_events_of(line for line in lines if not _is_routine(line)))
+        events = list(_events_of(line for line in lines if not isinstance(line, RoutineLine)))
         prints = [Line(f"printed: {line}", is_code=True) for line in printed.getvalue().splitlines()]
         shown = [event for event in events if " returned None" not in event.text]
         steps.append(CardStep(command, (*shown, *prints)))
@@ -142,10 +139,6 @@ def _deciding_place(lines: list[Line]) -> str:
 
 def _last(places: list[str]) -> str:
     return next(filter(None, reversed(places)), "")
-
-
-def _is_routine(line: str) -> bool:
-    return isinstance(line, RoutineLine) or ACCESSOR.search(line) is not None
 
 
 def _events(step: CardStep) -> tuple[str, ...]:

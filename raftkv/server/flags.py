@@ -247,7 +247,7 @@ class Flags(_TypedAsDataclass):
     check_rules: bool = flag(False, "check Raft's invariants after every step; slow, for debugging")
     core: str = flag("", "FILE.py:CLASS, a consensus core to run instead of the built-in one")
     record_core: str = flag("", "record every call to the core in this new file, for `sim replay --record`")
-    chaos: bool = flag(False, "enable the fault-injection API (see docs/reference/api.md); for tests only")
+    chaos: bool = flag(False, "enable the fault-injection API; for tests only")
     chaos_token_file: str = flag("", "file with the token for --chaos; must be readable only by its owner")
     log_level: str = flag("info", "debug, info, warning or error", default_if="empty")
     log_format: str = flag("text", "text, json, or zap for JSON with etcd's keys", default_if="empty")

@@ -44,7 +44,7 @@ MAX_LATE_APPENDS = 1000
 MAX_EVIDENCE = 7
 """Number of messages that are shown for a broken rule, the last ones."""
 
-READABLE_FORM = "the form that can be read is in the manual: docs/lab/maelstrom.md#broken-rules"
+READABLE_FORM = "the manual's page on Maelstrom gives the form that can be read, under Broken rules"
 
 _ABOUT_VOTES = (Rule.ONE_VOTE, Rule.MAJORITY_VOTES)
 _ABOUT_COMMITS = (Rule.COMMIT_MAJORITY, Rule.COMMIT_OWN_TERM, Rule.FOLLOWER_COMMIT, Rule.LEADER_COMPLETENESS)
