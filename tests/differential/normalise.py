@@ -42,6 +42,7 @@ PATCH_RELEASE = Rule(r"\b3\.5\.[1-9]\d*\b", "3.5.N", "the reference may be any r
 
 BODY: tuple[Rule, ...] = (
     PATCH_RELEASE,
+    Rule(r"(at input byte \d+): encode keys and values[^\"]*", r"\1", "raftkv adds advice on base64"),
     Rule(r'("dbSize(?:InUse)?"):"\d+"', r'\1:"N"', OWN_SIZE),
     Rule(r'("raft(?:Applied)?Index"):"\d+"', r'\1:"N"', OWN_LOG),
     Rule(r'(?:"TTL":"(\d+)",)?"grantedTTL":"(\d+)"', _left, TIME),
