@@ -5,8 +5,10 @@ import errno
 import fcntl
 import os
 import resource
+import socket
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import psutil
 import pytest
@@ -131,8 +133,8 @@ def test_the_shell_reads_lines_without_readline(monkeypatch):
 @pytest.mark.parametrize(
     ("code", "reason"),
     [
-        ("while True: pass", "did not return"),
-        ("input()", "is blocked forever"),
+        ("while True: pass", "computes for more than"),
+        ("input()", "is blocked for more than"),
         ("memory = b'x' * (80 << 20); print(flush=True); input()", "too much memory"),
     ],
 )
@@ -141,16 +143,14 @@ def test_the_grader_stops_a_submission_whose_state_is_not_reported(code, reason,
     monkeypatch.setattr(outside, "MEMORY_BYTES", 60 << 20)
     pipe = subprocess.PIPE
     code = code if "print" in code else f"print(flush=True)\n{code}"
-    with subprocess.Popen([sys.executable, "-c", code], stdin=pipe, stdout=pipe) as child:
+    control, launcher = socket.socketpair()
+    with control, launcher, subprocess.Popen([sys.executable, "-c", code], stdin=pipe, stdout=pipe) as child:
         try:
             child.stdout.readline()
-            with pytest.raises(Broken, match=reason):
-                outside._wait(
-                    child.stdout.fileno(),
-                    outside.selectors.EVENT_READ,
-                    child.pid,
-                    1.0 if "input" in code else 0.1,
-                )
+            with outside.Sandbox(SimpleNamespace(control=control)) as sandbox:
+                sandbox._pid, sandbox._seconds = child.pid, 1.0
+                with pytest.raises(Broken, match=reason):
+                    sandbox._wait(child.stdout.fileno(), outside.selectors.EVENT_READ)
         finally:
             child.kill()
 

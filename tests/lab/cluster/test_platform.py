@@ -190,6 +190,7 @@ def setrlimit(limit, values):
         raise ValueError("current limit exceeds maximum limit")
     real_setrlimit(limit, values)
 resource.setrlimit = setrlimit
+sandbox.confinement.restrict_system_calls = lambda: None  # seccomp would forbid reading the limits
 {before}
 sandbox.lock(print)
 names = "AS", "DATA", "CPU", "NOFILE"

@@ -217,8 +217,9 @@ def token_for(here: Member, path: str, caller: str) -> str:
 
 
 def auth_errors_in(text: str) -> str:
-    """Return all auth errors that occur in a response."""
-    return ", ".join(refusal for refusal in AUTH_ERRORS if refusal in text)
+    """Return all auth errors that occur in a response, except in the live page, whose script names some."""
+    outside_page = text.partition("<!DOCTYPE html>")[0]
+    return ", ".join(refusal for refusal in AUTH_ERRORS if refusal in outside_page)
 
 
 # ---------------------------------------------------------------- over HTTP

@@ -74,11 +74,11 @@ def recorded() -> tuple[Result, dict[str, Any], dict[int, Consensus]]:
         cores[node_id] = Raft(node_id, *arguments, **options)
         return cores[node_id]
 
-    return *record_timeline(light(18), make), cores
+    return *record_timeline(light(24), make), cores
 
 
 def test_recording_a_timeline_does_not_change_the_run(recorded) -> None:
-    assert recorded[0].digest == run_scenario(light(18)).digest
+    assert recorded[0].digest == run_scenario(light(24)).digest
 
 
 def test_two_timelines_of_one_scenario_are_equal(document: dict[str, Any]) -> None:

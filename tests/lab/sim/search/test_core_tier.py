@@ -121,7 +121,7 @@ def test_printed_commands_replay_draw_and_shrink_a_failure(capsys, tmp_path, mon
     assert main(["sim", "replay", script.name, "--core", BROKEN, "--json"]) == 1
     facts = json.loads(capsys.readouterr().out)
     assert (facts["check"], facts["step"]) == (failure[2], len(read_schedule(script)))
-    assert main(["sim", "replay", script.name, "--html", "script.html"]) == 0
+    assert main(["sim", "replay", script.name, "--html", "script.html"]) == 7  # inconclusive without its core
     assert main(["sim", "shrink", script.name]) == 2
 
 
