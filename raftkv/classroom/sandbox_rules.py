@@ -1,4 +1,4 @@
-"""What an answer may do in the grader's sandbox. ``learn check`` warns by the same rules."""
+"""The rules for an answer in the grader's sandbox. ``learn check`` warns by them too."""
 
 import os
 

@@ -1,4 +1,4 @@
-"""What the commands tell the operator of a member that has restarted without its peers."""
+"""Tests of the advice to the operator of a member that has restarted without its peers."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What a member may conclude from its own state before it has caught up with a leader.
+"""The facts by which a member judges its own state before it has caught up with a leader.
 
 A member opens its client port before it has caught up, which etcd does not. Its state may then lack writes
 that it has acknowledged, because the commit index reaches the disk only with the next batch, and all that

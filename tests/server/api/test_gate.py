@@ -1,4 +1,4 @@
-"""What a member serves until it has caught up: after it joins, and after a restart."""
+"""Tests of the gate before a member has caught up: after it joins, and after a restart."""
 
 import asyncio
 import shutil
