@@ -54,14 +54,14 @@ REPEATED_STREAMS: Final = frozenset({WatchRequest, LeaseKeepAliveRequest, Snapsh
 """Streams that a client opens at another member if this one refuses them."""
 
 
-def admits(node: Node, request: type) -> bool:
-    """Return whether the member serves this class of request now."""
+def admits(node: Node, request: type, token: str = "") -> bool:
+    """Return whether the member serves this class of request now. A ``token`` is a sign of users."""
     catch_up = node.catch_up
     if catch_up.is_complete or request in OPEN:
         return True
     if request in ANSWERED_BY_THE_LEADER and not node.has_leader:
         return False
-    return request in OPEN_WITHOUT_USERS and not (catch_up.is_joining or catch_up.may_have_users)
+    return request in OPEN_WITHOUT_USERS and not (token or catch_up.is_joining or catch_up.may_have_users)
 
 
 def shows_log(node: Node) -> bool:
@@ -71,14 +71,16 @@ def shows_log(node: Node) -> bool:
 
 
 async def wait_for_call(node: Node, request: type, message: object = None) -> None:
-    """Wait until the member has caught up, for a call that ``admits`` has rejected. See ``wait``."""
+    """Wait until a call that ``admits`` has rejected may be served. See ``wait``."""
     is_repeated = request in REPEATED_STREAMS or getattr(message, "serializable", False)
     try:
+        if request in ANSWERED_BY_THE_LEADER and not (node.has_leader or node.catch_up.is_joining):
+            await node.streams.wait_for_leader(lambda: node.has_leader)
+            if admits(node, request):
+                return  # a lease must not expire during a long catch-up
         await wait(node, is_repeated=is_repeated)
-    except NotCaughtUp:
-        if request is SnapshotRequest:
-            raise BackupNotCaughtUp from None
-        raise
+    except (NoLeader, NotCaughtUp):
+        raise (BackupNotCaughtUp if request is SnapshotRequest else NotCaughtUp) from None
 
 
 async def wait(node: Node, *, is_repeated: bool) -> None:

@@ -26,6 +26,7 @@ from raftkv.server.api.call_options import options_of
 from raftkv.server.api.ops.health import HealthEndpoints
 from raftkv.server.api.routes import DuplexRoute, Routes
 from raftkv.server.api.status import status_of
+from raftkv.server.state.auth.store import Principal
 from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
 from raftkv.server.state.membership import MemberChange, MemberChangeKind, encode_change
 from tests.server.api.debug.test_endpoints import serving
@@ -317,6 +318,28 @@ async def test_calls_that_wait_for_a_leader_get_nothing_from_a_member_that_misse
     await asyncio.sleep(0.01)
     founders.network.heal()
     assert [type(outcome) for outcome in await outcomes] == [UserEmpty] * 3
+
+
+async def test_a_token_is_honoured_by_a_member_that_missed_all_users(founders):
+    await founders.stop(3)
+    await enable_auth(founders)
+    node = await restart_alone(founders, 3)
+    listing = asyncio.create_task(ask(node, MemberListRequest(linearizable=True), token="issued.later"))
+    await asyncio.sleep(0.01)
+    node.tokens.principal_of = lambda token, revision: Principal("root", revision)
+    founders.network.heal()
+    assert len((await listing).members) == 3
+
+
+async def test_without_users_a_keepalive_does_not_wait_for_the_catch_up(founders):
+    await founders.node(1).propose(LeaseGrantRequest(600, 77))
+    node = await restart_alone(founders, 3)
+    node.read_barrier = asyncio.Event().wait  # it is far behind
+    renewal = asyncio.create_task(open_stream(node, LeaseKeepAliveRequest(77)))
+    await asyncio.sleep(0.01)
+    founders.network.heal()
+    async with asyncio.timeout(5):
+        assert (await renewal).TTL == 600
 
 
 @pytest.mark.parametrize(("has_users", "status"), [(False, "200"), (True, "503")])
