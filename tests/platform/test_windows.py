@@ -86,10 +86,10 @@ def test_a_right_a_wrong_and_an_endless_answer(raftkv, home):
     assert "-m raftkv learn check 2" in raftkv("learn", "start", "2"), "the script raftkv is not on PATH"
     file, right = home / "ex02_vote.py", lessons()[2].answer
     habits = "import csv, os, pathlib\nstr(pathlib.Path(__file__).parent)\nos.path.abspath(__file__)\n"
-    file.write_text(habits + right, encoding="utf-8-sig", newline="\r\n")
+    file.write_text(f"{habits}os.listdir()\n{right}", encoding="utf-8-sig", newline="\r\n")
     output = raftkv("learn", "check", "2")
     assert output.startswith("RIGHT")
-    assert re.findall(r"warning: ex02_vote.py:(\d+)", output) == ["1", "3"]
+    assert re.findall(r"warning: ex02_vote.py:(\d+)", output) == ["4"], "grading stops only at that line"
     shutil.copy(HERE.parent / "classroom/wrong/02/votes_for_all.py", file)
     assert "Look at ex02_vote.py:" in raftkv("learn", "check", "2", code=1)
     file.write_text(right.replace("free = ", "while True: pass\n        free = "), encoding="utf-8")

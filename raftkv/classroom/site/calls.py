@@ -4,8 +4,9 @@ import base64
 import json
 import sys
 from collections.abc import Callable
+from contextlib import redirect_stderr
 from importlib import import_module
-from io import BytesIO
+from io import BytesIO, StringIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, cast
@@ -87,17 +88,19 @@ def install(archive: str) -> None:
 def unpack(files: list[tuple[str, str]]) -> dict[str, Any]:
     """Read uploaded files, each a name and its contents in base 64, as ``grade`` does.
 
-    Return the ``answers`` by exercise number, and a sentence in ``problems`` for whatever was not used.
+    Return the ``answers`` by exercise number, and a sentence in ``problems`` for whatever was not used,
+    or was read in a code page.
     """
     from raftkv.classroom.grading.uploads import list_uploads
 
-    with TemporaryDirectory() as directory:
+    # Without a handler, a warning of the decoder goes to stderr, which the reader does not see.
+    with TemporaryDirectory() as directory, redirect_stderr(StringIO()) as warnings:
         for name, data in files:
             short_name = Path(name).name.encode(errors="replace")[-MAX_NAME_BYTES:].decode(errors="ignore")
             Path(directory, short_name).write_bytes(base64.b64decode(data))
         uploads = [one for one in list_uploads(Path(directory)) if not one.is_directory]
     answers: dict[int, str] = {}
-    problems = []
+    problems = [f"{line.removeprefix('raftkv: ')}." for line in warnings.getvalue().splitlines()]
     for one in uploads:
         if one.problem or one.exercise is None:
             problems.append(
