@@ -142,6 +142,33 @@ def test_a_double_click_on_repeat_stays_for_the_rule(open_without_python):
     assert page.url.endswith("who-may-lead/2")
 
 
+def test_a_double_click_does_not_press_the_button_that_moves_under_it(open_without_python):
+    page = open_without_python("write/2")
+    page.set_viewport_size(PHONE)
+    type_all(page, "# an evening of work")
+    page.evaluate("scrollTo(0, 0)")
+    check, reset = (page.locator(name).bounding_box() for name in ("#check", "#reset"))
+    page.evaluate(  # as far as the page scrolls to the result on some screens
+        "(distance) => at('check').addEventListener('click', () => scrollTo(0, distance))",
+        reset["y"] - check["y"],
+    )
+    page.dblclick("#check")
+    assert page.evaluate(EDITOR_TEXT) == "# an evening of work"
+
+
+def test_a_button_that_is_only_redrawn_takes_both_clicks(page):
+    visit(page, "learn/copies/3")
+    for write in ("Write x=2", "Write x=3"):
+        make_move(page, "", write)
+    undo = page.get_by_role("button", name="Undo")
+    undo.hover()
+    for count in (1, 2):
+        page.mouse.down(click_count=count)
+        page.mouse.up(click_count=count)
+        settle(page)
+    assert stored(page, "screen copies/3")["moves"] == []
+
+
 def test_each_exercise_gets_the_verdict_of_its_own_check(page):
     page.evaluate("holdPython()")
     for number, source in ((6, COUNTS_OLD_TERMS), (2, lessons()[2].answer)):

@@ -1,5 +1,7 @@
 // Small parts that all views use: the notice, buttons, links, and the menu of a server or a message.
 
+const DOUBLE_CLICK_PIXELS = 16; // two quick taps that are further apart are meant for two buttons
+
 export function notify(text) {
   at("notice").hidden = !text;
   at("notice-text").textContent = text;
@@ -79,6 +81,23 @@ export function showMenu(anchor, { title, text = "", facts = [], items = [] }) {
   menu.style.top = `${clamp(top, 0, innerHeight - menu.offsetHeight - 6)}px`;
 }
 
+// A click can scroll the page, remove the notice or open a menu. The rest of a double click must not press the
+// button that has thereby come under the pointer. A button that was only redrawn takes every click.
+let firstClick;
+function dropStrayClick(event) {
+  if (event.detail <= 1 || !firstClick) {
+    firstClick = { target: event.target, x: event.clientX, y: event.clientY };
+    return;
+  }
+  const { target, x, y } = firstClick;
+  const control = event.target.closest("button, a");
+  const isSamePlace = Math.hypot(event.clientX - x, event.clientY - y) < DOUBLE_CLICK_PIXELS;
+  if (!control || control.contains(target) || !target.isConnected || !isSamePlace) return;
+  event.preventDefault();
+  event.stopPropagation();
+}
+
+document.addEventListener("click", dropStrayClick, { capture: true });
 at("dismiss").addEventListener("click", () => notify(""));
 at("menu-close").addEventListener("click", () => at("menu").close());
 at("menu").addEventListener("pointerdown", (event) => {
