@@ -80,8 +80,9 @@
     hasFaults = isChaos();
   }
 
-  // Keep a recent election in the caption, until a write follows it. Say so if it did not wait for a timer.
-  function writeElection() {
+  // Keep a recent election in the caption, until a write follows it or its winner no longer leads. Say so if it did
+  // not wait for a timer, which takes the death of a leader.
+  function writeElection(states) {
     const { steps, lanes, entries } = recording.trace;
     const recent = steps.slice(steps.findLastIndex((one) => one.t < now() - ELECTION_NEWS_SECONDS) + 1);
     const won = recent.findLast((one) => one.set?.role === "leader" && !one.set.state);
@@ -89,8 +90,11 @@
     if (!won || recent.some((one) => one.t > won.t && one.add?.some((place) => isWrite(entries[place])))) {
       return;
     }
+    if (states[won.lane].state !== "up" || states[won.lane].role !== "leader") return;
+    const isDeadLeader = ({ state, role }) => state === "down" && role === "leader";
     const gone = recent.find(
-      (one) => one.text === UNREACHABLE && Math.abs(won.t - one.t) < SAME_FAILURE_SECONDS,
+      ({ text, lane, t }) =>
+        text === UNREACHABLE && isDeadLeader(states[lane]) && Math.abs(won.t - t) < SAME_FAILURE_SECONDS,
     );
     const shortcut = gone
       ? ` The followers saw ${lanes[gone.lane]}'s connections close, and did not wait for their timers.`
@@ -103,7 +107,7 @@
   function onPaint(states, step) {
     writeMemberTable(members, recording.trace.lanes, states, isPaused);
     writeFaultHint();
-    if (!isPaused) writeElection();
+    if (!isPaused) writeElection(states);
     if (!isPaused) return store.showRevisions(null);
     at("note").textContent = `Showing the past: ${durationText(now() - step.t)} ago`;
     store.showRevisions(new Map(recording.trace.lanes.map((name, lane) => [name, states[lane].revision])));

@@ -21,7 +21,10 @@ function showRequests(members, recording, replay) {
 
   async function request({ text, line, path, body, describe }, owner) {
     const name = at("asked").value;
-    if (!name) return null;
+    if (!name) {
+      at("answer").textContent = "not sent: this page is not connected to a member";
+      return null;
+    }
     const begun = performance.now();
     const mine = { name, owner, ending: new AbortController() };
     for (const old of waitingFor(name).slice(0, 1 - MAX_WAITING)) old.ending.abort();

@@ -102,8 +102,9 @@ function showKeys(members) {
     const { kvs = [], count, header } = await call(members.urlOf(name), "kv/range", request, signal);
     if (signal.aborted) return;
     const of = count > kvs.length ? ` of ${count}` : "";
+    const keys = Number(count) === 1 ? "key" : "keys";
     writeKeys(
-      `${kvs.length}${of} keys on ${name} at ${revision ? "past " : ""}revision ${revision || header.revision}`,
+      `${kvs.length}${of} ${keys} on ${name} at ${revision ? "past " : ""}revision ${revision || header.revision}`,
       kvs.map((kv) => rowOf(name, kv)),
     );
   }
@@ -117,7 +118,8 @@ function showKeys(members) {
     const isReachable = members.reachable().includes(name);
     const { revision, compacted } = members.about(name) ?? {};
     const past = pastRevisions ? (pastRevisions.get(name) ?? -1) : 0;
-    const question = [name, isReachable, past, filter].join(" ");
+    const isRefused = Boolean(members.get(name)?.refusal);
+    const question = [name, isReachable, isRefused, past, filter].join(" ");
     if (isReachable) writeLeases(name);
     if (loading?.question === question) return;
     const wanted = [question, past ? compacted : revision].join(" ");
@@ -125,6 +127,7 @@ function showKeys(members) {
     shown = wanted;
     loading?.ending.abort();
     loading = null;
+    if (isRefused) return writeKeys(`${name} refuses this page`);
     if (!isReachable) return writeKeys(`${name}: no response`);
     if (past < 0) return writeKeys(`${name} had not reported at this step`);
     if (past && past < compacted) return writeKeys(`${name}: revision ${past} is compacted`);

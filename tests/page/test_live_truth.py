@@ -133,16 +133,42 @@ def test_the_keys_go_with_the_last_member(tab, page, cluster):
         cluster.up()
 
 
-def test_the_page_says_that_it_cannot_log_in(browser, tmp_path, request):
+def test_the_news_of_an_election_ends_with_its_winner(tab, page, cluster):
+    caption = page.locator("#caption-text")
+    old = tab.leader()
+    cluster.kill(old)
+    try:
+        expect(page.locator("#opinions")).to_have_text(re.compile(rf"^n\d, n\d report: (?!{old})n\d leads"))
+        winner = page.text_content("#opinions").split()[3]
+        expect(caption).to_contain_text(f"{winner} has won an election")
+        cluster.kill(winner)
+        expect(tab.row(winner)).to_have_class("gone")
+        assert "has won an election" not in caption.text_content()
+    finally:
+        cluster.up()
+    tab.leader()
+    tab.errors[:] = [error for error in tab.errors if not JOINING.search(error)]
+
+
+def test_the_page_says_why_a_cluster_with_users_refuses_it(browser, tmp_path, request):
     command = Here(tmp_path)
     request.addfinalizer(command.end)
-    url = command.json("up", "-n", "1", "--ports", "auto")["members"][0]["client_url"]
-    for words in ("user add root:secret", "role add root", "user grant-role root root", "auth enable"):
-        assert command(*words.split()).returncode == 0
+    url = command.json("up", "--ports", "auto")["members"][0]["client_url"]
     with browser.new_page(viewport=PROJECTOR) as page:
         page.goto(url)
+        assert command("put", "x", "1").returncode == 0
+        expect(page.locator("#as-of")).to_contain_text("1 key on n1")
+        for words in ("user add root:secret", "role add root", "user grant-role root root", "auth enable"):
+            assert command(*words.split()).returncode == 0
+        expect(page.locator("#as-of")).to_contain_text("refuses this page")
+        page.reload()
         expect(page.locator("#notice")).to_contain_text("cannot log in")
         expect(page.locator("#opinions")).not_to_have_text("connecting")
+        page.click("#put")
+        expect(page.locator("#answer")).to_contain_text("not sent")
+        assert command("down").returncode == 0
+        command("restart", "n1")  # which fails, because one of three members finds no leader
+        expect(page.locator("#notice")).to_contain_text("has not caught up")
 
 
 def test_the_main_path_works_in_firefox(cluster, tmp_path):
