@@ -190,8 +190,8 @@ def test_one_line_says_why_messages_were_not_read(option, translate, reason, run
     facts = run(option, translate=translate, **SHORT).facts
     (note,) = facts["notes"]
     assert (reason in note, "broken_rule" in facts) == (True, False), note
-    page, heading = note.split()[-1].split("#")
-    assert f"# {heading.replace('-', ' ')}\n" in (Path(__file__).parents[5] / page).read_text("utf-8").lower()
+    heading = note.rpartition(", under ")[2]
+    assert f"# {heading}\n" in (Path(__file__).parents[5] / "docs/lab/maelstrom.md").read_text("utf-8")
 
 
 def test_a_candidates_own_vote_is_not_stated_as_a_fact():
