@@ -25,11 +25,14 @@ WIDTH = 110
 class Line(NamedTuple):
     """One event within a step.
 
-    ``is_code`` marks a call into the student's file; the text has its location.
+    ``is_code`` marks a call into the student's file; the text has its location. ``is_abort`` marks such a
+    call that did not return, and ``is_message`` a message between servers.
     """
 
     text: str
     is_code: bool = False
+    is_abort: bool = False
+    is_message: bool = False
 
 
 class CardStep(NamedTuple):

@@ -86,7 +86,7 @@ def as_claims() -> Iterator[None]:
     except RuleViolated as error:
         violation = error.violation
         detail = f"n{violation.node_id}: {violation.detail}"
-        raise Broken(claim_of(violation.rule), detail) from None
+        raise Broken(claim_of(violation.rule), detail, node_id=violation.node_id) from None
     except NotLive as error:
         raise Broken(PROGRESS, str(error)) from error
     except AssertionError as error:

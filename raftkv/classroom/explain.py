@@ -7,19 +7,16 @@ from io import StringIO
 from itertools import groupby
 from pathlib import Path
 
-from raftkv.classroom.answer import NOT_RETURNED, CallTracer
+from raftkv.classroom.answer import CallTracer, CodeLine, NotReturned, ReturnedNone
 from raftkv.classroom.blame import Blame, field_of
 from raftkv.classroom.card import Card, CardStep, Line
 from raftkv.classroom.claims import CONTRACT, PURE
-from raftkv.classroom.script import CodeLine, Failure, Stage, play
+from raftkv.classroom.script import Failure, Stage, play
 from raftkv.classroom.spec.states import common_prefix
-from raftkv.lab.rafttest.describe import RoutineLine
+from raftkv.lab.rafttest.describe import MessageLine, RoutineLine
 from raftkv.lab.rafttest.shrink import Script
 
 MakeStage = Callable[[str], Stage]
-
-VIOLATOR = re.compile(r"n(\d+): ")
-"""Matches the server with which the description of a violated invariant begins."""
 
 PLAINER = (
     (re.compile(r", for the leader|(?<=:\d) \d+\.\d+|(?<=:\d\d) \d+\.\d+| of nobody"), ""),
@@ -63,9 +60,7 @@ def _assignment(failure: Failure, yours: MakeStage, answer: Path) -> str:
     """Return the line that last changed the value which an invariant is about, in the failing step, or ""."""
     if not (field := failure.field or field_of(failure.claim.name)):
         return ""
-    # The detail may start with the server at fault. Then only changes on that server count.
-    server = VIOLATOR.match(failure.detail)
-    blame = Blame(answer, field, node_id=int(server[1]) if server else None)
+    blame = Blame(answer, field, node_id=failure.node_id)
     places: list[str] = []
 
     def on_command(command: str, lines: list[str]) -> None:
@@ -83,7 +78,7 @@ def with_cause(steps: list[CardStep], failure: Failure) -> tuple[CardStep, ...]:
     if failure.claim.section != CONTRACT or not failure.place or not steps:
         return tuple(steps)
     *before, last = steps
-    lines = (line for line in last.lines if not line.text.endswith(NOT_RETURNED))
+    lines = (line for line in last.lines if not line.is_abort)
     # The error takes the place of the line that only says that the call did not return.
     cause = Line(f"{failure.place}: {failure.detail}", is_code=True)
     return (*before, last._replace(lines=(*lines, cause)))
@@ -99,11 +94,10 @@ def _steps(
 
     def on_command(command: str, lines: list[str]) -> None:
         """Store a finished command as a step, with its events and prints, and reset for the next."""
-        events = list(_events_of(line for line in lines if not isinstance(line, RoutineLine)))
+        events = _events_of(line for line in lines if not isinstance(line, RoutineLine))
         prints = [Line(f"printed: {line}", is_code=True) for line in printed.getvalue().splitlines()]
-        shown = [event for event in events if " returned None" not in event.text]
-        steps.append(CardStep(command, (*shown, *prints)))
-        places.append(_deciding_place(events))
+        steps.append(CardStep(command, (*events, *prints)))
+        places.append(_last([line.place for line in lines if isinstance(line, CodeLine)]))
         printed.seek(0)
         printed.truncate()
 
@@ -116,33 +110,21 @@ def _events_of(lines: Iterable[str]) -> Iterator[Line]:
     """Yield the output lines, collapsing consecutive identical calls into one line with a count."""
     for line, same in groupby(lines):
         count = len(list(same))
+        if isinstance(line, ReturnedNone):
+            continue
         if isinstance(line, CodeLine):
-            yield Line(line if count == 1 else f"{line}, {count} times", is_code=True)
+            text = str(line) if count == 1 else f"{line}, {count} times"
+            yield Line(text, is_code=True, is_abort=isinstance(line, NotReturned))
         else:
-            yield from [Line(plainer(line))] * count
-
-
-def _deciding_place(lines: list[Line]) -> str:
-    """Return the place of the last call into the student's file, as ``file.py:12 method``, or "".
-
-    If the call returned None, no line has decided anything, so the line number is left out.
-    """
-    for line in reversed(lines):
-        found = re.match(r"(.*\.py)(?::(\d+))? (\w+) (?:returned (None)?|did not return)", line.text)
-        if line.is_code and found:
-            file, number, method, returned_none = found.groups()
-            if returned_none or number is None:
-                return f"{file} {method}"
-            return f"{file}:{number} {method}"
-    return ""
+            yield from [Line(plainer(line), is_message=isinstance(line, MessageLine))] * count
 
 
 def _last(places: list[str]) -> str:
     return next(filter(None, reversed(places)), "")
 
 
-def _events(step: CardStep) -> tuple[str, ...]:
-    return tuple(line.text for line in step.lines if not line.is_code)
+def _events(step: CardStep) -> tuple[Line, ...]:
+    return tuple(line for line in step.lines if not line.is_code)
 
 
 def _difference(step: CardStep, reference_step: CardStep) -> tuple[str, ...]:
@@ -157,10 +139,10 @@ def _difference(step: CardStep, reference_step: CardStep) -> tuple[str, ...]:
     student_rest, reference_rest = student[same:], reference[same:]
     if reference_rest and reference_rest[0] not in student_rest:  # the student's run lacks an event
         has_extra_event = bool(student_rest) and student_rest[0] not in reference
-        lacks_only_a_message = " -> " in reference_rest[0]  # which says less than the extra event
+        lacks_only_a_message = reference_rest[0].is_message  # which says less than the extra event
         if not (has_extra_event and lacks_only_a_message):
-            return reference_rest[:2]
-    return (f"this does not happen: {student_rest[0]}",)  # the other events may occur in both runs
+            return tuple(line.text for line in reference_rest[:2])
+    return (f"this does not happen: {student_rest[0].text}",)  # the other events may occur in both runs
 
 
 def _first_divergence(steps: list[CardStep], own: list[CardStep]) -> int | None:

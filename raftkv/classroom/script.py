@@ -54,13 +54,19 @@ class Stage(Protocol):
 
 
 class Broken(Exception):
-    """A property was violated. ``place`` overrides the location from the traceback."""
+    """A property was violated. ``place`` overrides the location from the traceback.
 
-    def __init__(self, claim: Claim, detail: str, place: str = "", *, expected: str = "") -> None:
+    ``node_id`` is the server at fault, if that is known.
+    """
+
+    def __init__(
+        self, claim: Claim, detail: str, place: str = "", *, expected: str = "", node_id: int | None = None
+    ) -> None:
         super().__init__(detail)
         self.claim = claim
         self.place = place
         self.expected = expected
+        self.node_id = node_id
 
 
 class BreakpointReached(BaseException):
@@ -87,7 +93,8 @@ def no_breakpoint() -> Iterator[None]:
 class Failure(NamedTuple):
     """A violated property, and the script up to the command that revealed it, or the state that did.
 
-    ``expected`` and ``state`` are as in ``Card``. ``field`` names the wrong value, if it is known.
+    ``expected`` and ``state`` are as in ``Card``. ``field`` names the wrong value, and ``node_id`` the server
+    that has it, if they are known.
     """
 
     claim: Claim
@@ -97,6 +104,7 @@ class Failure(NamedTuple):
     expected: str = ""
     state: tuple[str, ...] = ()
     field: str = ""
+    node_id: int | None = None
 
 
 class StatePosition(NamedTuple):
@@ -115,10 +123,6 @@ class Found(NamedTuple):
     """The stage that failed, in an exercise that has stages."""
     position: StatePosition | None = None
     """The state that failed; None if a script failed."""
-
-
-class CodeLine(str):
-    """An output line that describes a call into the student's code."""
 
 
 OnCommand = Callable[[str, list[str]], None]
@@ -166,13 +170,13 @@ def _begin(
     """Build the harness, and report the student's calls during construction even if it fails."""
     lines: list[str] = []
     if watch is not None:
-        watch.tell = lambda text: lines.append(CodeLine(text))
+        watch.tell = lines.append
     try:
         stage = make(command)
     finally:
         on_command(command, lines)
     if watch is not None:
-        watch.tell = lambda text: stage.lines.append(CodeLine(text))
+        watch.tell = stage.lines.append
     return stage
 
 
@@ -207,7 +211,7 @@ def failure_from(error: BaseException, script: Script, answer: Path) -> Failure:
             if error.claim == NO_EXCEPTION and error.__cause__ is not None and not place:
                 # No line of the answer is involved, so the cause may be an internal error of raftkv.
                 return failure_from(error.__cause__, script, answer)
-            return Failure(error.claim, f"{error}.", place, script, error.expected)
+            return Failure(error.claim, f"{error}.", place, script, error.expected, node_id=error.node_id)
         case Endless():
             return Failure(RETURNS, f"{error}.", place, script)
         case BreakpointReached():

@@ -87,12 +87,16 @@ class RoutineLine(str):
     """A line that reports of a failure leave out: a heartbeat, its reply, or a write of nothing."""
 
 
+class MessageLine(str):
+    """A line that describes a message, other than a heartbeat or its reply."""
+
+
 def describe_message(message: Message, *, is_lost: bool = False) -> str:
     """Return e.g. ``n1 -> n2 RequestVote term 2, last 1:1``. Log positions are ``index:term``."""
     kind = type(message).__name__
     line = f"{name(message.source)} -> {name(message.target)} {kind} {_describe_content(message)}"
     line += " (lost)" if is_lost else ""
-    return RoutineLine(line) if isinstance(message, Heartbeat | HeartbeatReply) else line
+    return RoutineLine(line) if isinstance(message, Heartbeat | HeartbeatReply) else MessageLine(line)
 
 
 def _describe_content(message: Message) -> str:  # noqa: C901 (a flat table)

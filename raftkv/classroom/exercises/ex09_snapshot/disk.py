@@ -1,7 +1,7 @@
 """A simulated disk with fsync and power failures, and the base class for the first part of exercise 9."""
 
+from raftkv.classroom.answer import CodeLine
 from raftkv.classroom.exercise import NotWritten
-from raftkv.classroom.script import CodeLine
 
 
 class PowerFailure(BaseException):
