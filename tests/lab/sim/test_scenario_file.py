@@ -98,6 +98,7 @@ def test_generated_scenarios_are_valid_files(profile, tmp_path, long):
         ("at 0.1 when elected kill peer", "'elected' has no 'peer'"),
         ("option election-timeout 150", "at least 5 times"),
         ("option auto-compaction-seconds -1", "a member refuses the options"),
+        ("option max-learners -1\noption election-timeout 900", "--max-learners -1"),
         ("option max-txn-ops 2\nworkload bank\nat 0.1 c1 via n1 read", "too small"),
         ("at 0.1 c901 via n1 read\nworkload bank", "use another client"),
         ("heal at 0 with n1", "to start"),

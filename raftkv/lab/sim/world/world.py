@@ -7,7 +7,7 @@ their messages say.
 import asyncio
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping
 from contextlib import aclosing, asynccontextmanager
 from functools import partial
 from hashlib import blake2b
@@ -160,8 +160,9 @@ class World:
         founders = self._founders = tuple(range(1, scenario.nodes + 1))
         self.election_seconds = self._checked_config().election_timeout / 1000
         sizes = Sizes.of(scenario.options)
+        config_of = partial(self._config, options=scenario.options)
         self._factory = MemberFactory(
-            self._config, founders, self.observer, self._recovered, make=make, sizes=sizes
+            config_of, founders, self.observer, self._recovered, make=make, sizes=sizes
         )
         for number in founders:
             self.add_member(number)
@@ -401,20 +402,26 @@ class World:
 
     def _checked_config(self) -> Config:
         """Return a member's configuration. Raises ConfigError with the line of the option that it refuses."""
-        try:
-            return self._config("n1")
-        except ConfigError as error:
-            # The error names a server flag. Find the scenario's option that sets it.
-            flags = {
-                name: f"--{DURATIONS.get(name, name)}".replace("_", "-") for name in self.scenario.options
-            }
-            name = next((name for name, flag in flags.items() if flag in str(error)), "")
-            raise self.scenario.error_at(f"option {name}", f"a member refuses the options: {error}") from None
+        if refusal := self._refusal_of(self.scenario.options):
+            so_far: dict[str, str] = {}
+            for name, value in self.scenario.options.items():
+                so_far[name] = value
+                if self._refusal_of(so_far) == refusal:
+                    raise self.scenario.error_at(f"option {name}", f"a member refuses the options: {refusal}")
+        return self._config("n1", self.scenario.options)
 
-    def _config(self, name: str) -> Config:
-        """Return the configuration of the member ``name``, with the flags that the scenario sets."""
-        settings: dict[str, Any] = {"max_learners": MAX_LEARNERS, **flags_of(self.scenario.options)}
-        for option, value in self.scenario.options.items():
+    def _refusal_of(self, options: Mapping[str, str]) -> str:
+        """Return why a member refuses these options of a scenario, or ""."""
+        try:
+            self._config("n1", options)
+        except ConfigError as error:
+            return str(error)
+        return ""
+
+    def _config(self, name: str, options: Mapping[str, str]) -> Config:
+        """Return the configuration of the member ``name``, with the flags that a scenario's options set."""
+        settings: dict[str, Any] = {"max_learners": MAX_LEARNERS, **flags_of(options)}
+        for option, value in options.items():
             if option in LIMITS or option in SWITCHES:
                 continue
             if option in DURATIONS:
