@@ -67,7 +67,7 @@ def test_a_second_process_with_this_members_id_is_refused() -> None:
 
 
 @pytest.mark.parametrize(
-    "name", ["Raftkv-Cluster-Id", "Raftkv-Source-Id", "Raftkv-Target-Id", "Raftkv-Protocol"]
+    "name", ["Raftkv-Cluster-Id", "Raftkv-Source-Id", "Raftkv-Target-Id", "Raftkv-Protocol", "Raftkv-Level"]
 )
 @pytest.mark.parametrize("value", ["", "0", "-1", "zz", "1" * 21, "1" * 5000, "18446744073709551616f", None])
 def test_missing_or_invalid_header_is_refused(name: str, value: str | None) -> None:
