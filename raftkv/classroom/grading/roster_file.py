@@ -109,10 +109,7 @@ def _text(data: bytes, name: str) -> str:
         raise ValueError("it is a workbook or an archive; save or export it as CSV")
     if len(data) > MAX_BYTES:
         raise ValueError(f"it is larger than {MAX_BYTES // 1_000_000} MB")
-    with suppress(ValueError):
-        if "\0" not in (text := decode(data, name)):
-            return text
-    raise ValueError("it is not text in a known encoding; save it as CSV in UTF-8")
+    return decode(data, name)
 
 
 def _rows(text: str) -> list[Row]:
@@ -129,7 +126,7 @@ def _rows(text: str) -> list[Row]:
     if header is None:
         return _rows_without_header(lines)
     below = [line for line in lines if line.number > header.number and line.cells != header.cells]
-    possible = [line for line in below if POINTS_POSSIBLE.casefold() in map(str.casefold, line.cells)]
+    possible = [line for line in below if folded(POINTS_POSSIBLE) in map(folded, line.cells)]
     students = [line for line in below if line not in possible]
     layout = Layout(header.cells, _columns(header, students), possible[0].cells if possible else ())
     return _unique([_row(line, layout) for line in students])

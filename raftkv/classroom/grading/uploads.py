@@ -17,7 +17,7 @@ from zipfile import ZIP_DEFLATED, ZIP_STORED, BadZipFile, ZipFile, ZipInfo, is_z
 
 from raftkv.classroom.exercise import lessons
 from raftkv.errors import ConfigError
-from raftkv.text.files import decode, decode_python
+from raftkv.text.files import decode_python
 
 MAX_CHARACTERS = 100_000
 """A longer answer is not graded. A whole core has half as many."""
@@ -90,7 +90,7 @@ def list_uploads(source: Path) -> list[Upload]:
 
     Raises ConfigError if ``source`` is none of these, or cannot be read.
     """
-    parts = (_decoded(os.fsencode(source.name)),)
+    parts = (_printable(source.name),)
     if source.is_dir():
         uploads = list(_directory(source, ()))
     elif not source.exists():
@@ -125,12 +125,9 @@ def _is_zip(name: str) -> bool:
     return name.lower().endswith(".zip")
 
 
-def _decoded(name: bytes) -> str:
-    if name.isascii():  # spares the site the download of chardet
-        return name.decode()
-    with suppress(ValueError):
-        return decode(name)
-    return name.decode(errors="replace")
+def _printable(name: str) -> str:
+    """Return a file's name with an escape for each byte that is not UTF-8, so that reports can hold it."""
+    return os.fsencode(name).decode(errors="backslashreplace")
 
 
 def _directory(root: Path, above: Parts) -> Iterator[Upload]:
@@ -144,7 +141,7 @@ def _directory(root: Path, above: Parts) -> Iterator[Upload]:
             yield Upload(parent, is_directory=True, problem=f"the directory cannot be read: {error.strerror}")
             continue
         for entry in entries:
-            path, parts = Path(entry), (*parent, _decoded(os.fsencode(entry.name)))
+            path, parts = Path(entry), (*parent, _printable(entry.name))
             is_top_level = not parent  # there a link is the teacher's own, and is followed
             if entry.is_dir(follow_symlinks=False) or (is_top_level and path.is_dir()):
                 yield Upload(parts, is_directory=True)

@@ -207,7 +207,7 @@ def test_malformed_history_is_refused_with_file_and_line(model: str, text: str, 
 def test_binary_file_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "h"
     path.write_bytes(b"JEPSEN\0\0\0\1")
-    with pytest.raises(HistoryError, match="h: not a text file"):
+    with pytest.raises(HistoryError, match=r"h:1: this is binary data.* EDN, JSON or Jepsen's log"):
         read_history(path, "cas-register")
 
 

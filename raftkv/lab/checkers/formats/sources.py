@@ -6,7 +6,7 @@ import zlib
 from pathlib import Path
 
 from raftkv.lab.checkers.history import HistoryError
-from raftkv.text.files import decode
+from raftkv.text.files import TextError, decode
 
 MAX_UNPACKED_BYTES = 1 << 30
 """Bytes that a gzipped file may unpack to. A larger one is refused."""
@@ -46,14 +46,11 @@ def to_text(data: bytes, name: str) -> str:
     """Unpack and decode the content of a file called ``name``. Raises ``HistoryError``."""
     if data.startswith(b"\x1f\x8b"):  # gzip's magic number
         data = _gunzip(data, name)
-    advice = "give a history in EDN or JSON, or Jepsen's log"
     try:
-        text = decode(data, name)
-    except ValueError:
-        raise HistoryError(name, f"not a text file in UTF-8, UTF-16 or cp1252; {advice}") from None
-    if "\0" in text[:1000]:
-        raise HistoryError(name, f"not a text file; {advice}")
-    return text
+        return decode(data, name)
+    except TextError as error:
+        place = f"{name}:{error.line}" if error.line else name
+        raise HistoryError(place, f"{error.reason}. A history is EDN, JSON or Jepsen's log") from None
 
 
 def _gunzip(data: bytes, name: str) -> bytes:
