@@ -223,9 +223,6 @@ def test_examples_run_as_documented(
             require("curl")
         if step.text.startswith("export "):
             checkout.export(step)
-        if page == ROOT / "README.md" and step.text == "./cluster.sh log":
-            # A put waits only for a majority. The health check is a linearizable read on each member.
-            LocalCluster.open(checkout.directory / ".raftkv").wait_healthy()
         done = checkout.run_patiently(step)
         assert done.returncode == 0 or "Error: " in (step.shown or ""), f"{step.text}\n{done.stdout}"
         if step.shown is not None:
