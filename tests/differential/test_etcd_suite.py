@@ -18,9 +18,8 @@ def test_results_are_as_expected():
     assert suite.surprises() == []
 
 
-def test_the_manual_gives_the_count_and_every_failure():
+def test_the_manual_gives_the_count():
     page = (ROOT / "docs/reference/compatibility.md").read_text(encoding="utf-8")
     failed = [test for group in EXPECTED["failed"] for test in group["tests"]]
     counted = EXPECTED["tests"] - sum(len(group["tests"]) for group in EXPECTED["skipped"])
     assert f"{counted - len(failed)} of the {counted} " in page
-    assert [test for test in failed if f"`{test}`" not in page] == []

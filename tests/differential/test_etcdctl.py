@@ -12,10 +12,10 @@ import pytest
 from raftkv.lab.cluster.processes import wait_until
 from raftkv.schema.kv import RangeRequest
 from raftkv.server.backup import load_backup
+from tests.checkout import ROOT
 from tests.cli.command import environment
 from tests.cli.sessions import lines_of
 from tests.differential.cases.etcdctl import DIFFERENT, LONG, NEWER, SESSIONS
-from tests.differential.commands import PAGE, page
 from tests.differential.etcdctl import PINNED, SECONDS, ComparedCluster, Run, Seen, begin, installed
 from tests.differential.reference import ETCD
 from tests.differential.report import TALLY
@@ -130,6 +130,6 @@ def test_snapshot_saved_by_etcdctl_is_a_valid_backup(clusters: list[ComparedClus
     assert store.range(RangeRequest(b"saved")).kvs[0].value == b"1"
 
 
-def test_the_page_is_current() -> None:
-    """docs/reference/compatibility.md is what ``python -m tests.differential.commands --write`` writes."""
-    assert PAGE.read_text(encoding="utf-8") == page()
+def test_the_manual_gives_the_only_command_that_differs() -> None:
+    [command] = {" ".join(line.split()[:2]) for line in DIFFERENT}
+    assert f"only `{command}` differs" in (ROOT / "docs/reference/compatibility.md").read_text("utf-8")

@@ -1,4 +1,4 @@
-"""The guide's excerpts, reading path and package tree, and the index of decisions, match the repository."""
+"""The guide's excerpts, reading path and package tree match the repository."""
 
 import re
 
@@ -7,9 +7,10 @@ import pytest
 from tests.docs.excerpts import EXCERPT, GUIDE, PAGES, ROOT, excerpt, filled
 
 OVERVIEW = GUIDE / "overview.md"
+WITH_EXCERPTS = [path for path in PAGES if path.stem not in ("overview", "design", "voting")]
 
 
-@pytest.mark.parametrize("path", [path for path in PAGES if path != OVERVIEW], ids=lambda path: path.name)
+@pytest.mark.parametrize("path", WITH_EXCERPTS, ids=lambda path: path.name)
 def test_excerpts_equal_the_source(path):
     page = path.read_text(encoding="utf-8")
     assert len(EXCERPT.findall(page)) == page.count("<!-- shows") == page.count("```py\n") > 0
@@ -57,9 +58,3 @@ def test_methods_in_the_tables_of_the_consensus_page_exist():
         names = re.findall(r"`([a-z_]+)`", "".join(re.findall(r"^\|.*", part, re.M)))
         assert names
         assert [name for name in names if not re.search(rf"(def |self\.){name}\b", source)] == []
-
-
-def test_index_lists_every_decision():
-    decisions = ROOT / "docs" / "decisions"
-    listed = re.findall(r"\]\((\d{3}-[\w-]+\.md)\)", (decisions / "index.md").read_text(encoding="utf-8"))
-    assert sorted(listed) == sorted(path.name for path in decisions.glob("[0-9]*.md"))

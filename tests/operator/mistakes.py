@@ -27,7 +27,7 @@ NOTICE_SECONDS = 3
 
 
 def _is_undetectable(mistake, host, other):
-    """Return whether nothing in the data directory can show the mistake; see decision 032.
+    """Return whether nothing in the data directory can show the mistake.
 
     That directory has no record yet, its link to its WAL is broken, and its snapshots do not tell either.
     """

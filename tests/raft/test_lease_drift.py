@@ -24,7 +24,7 @@ STEPS = 5
 """Simulation steps per heartbeat interval."""
 
 BOUND = 1.1
-"""Maximum ratio between two members' tick lengths (docs/decisions/005-lease-reads.md)."""
+"""Maximum ratio between two members' tick lengths (the assumption of ``LeaderLease``)."""
 
 
 class Clocks:

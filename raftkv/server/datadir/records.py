@@ -6,6 +6,9 @@ their next start. This module only reads them.
 
 No record holds any of the store's data. So one that is damaged, or that a run as root has left unreadable,
 counts as missing and is replaced.
+
+The record of the WAL is in ``member/snap``, because a wrong WAL endangers the snapshots there, and because
+runbooks replace ``member/snap`` and ``member/wal`` together.
 """
 
 import json

@@ -5,10 +5,10 @@ safety depends on nothing here. Only AppendEntries is ever delayed:
 
 - **Commit updates.** An AppendEntries without entries only announces a new commit index. Under load the next
   entries follow soon and carry that index anyway, so the update waits up to ``COMMIT_DELAY_SECONDS`` and is
-  dropped if they come (decision 019).
+  dropped if they come.
 - **Deferred replication.** A batch costs a follower an fsync however small it is, and a commit needs only the
   fastest majority. Entries for the other followers wait up to ``ENTRIES_DELAY_SECONDS`` and are merged into
-  one message (decision 028). Paxos calls a leader *thrifty* if it sends to a quorum only; this one sends to
+  one message. Paxos calls a leader *thrifty* if it sends to a quorum only; this one sends to
   all followers, but to some a little later.
 
 A follower whose own clients are waiting for a commit is exempt from both delays.

@@ -3,6 +3,9 @@
 Addresses are learned when a configuration entry is appended, not when it is applied. The second voter of a
 cluster must reply before its own addition can commit (thesis §4.1), so the leader has to reach it
 immediately. A removed member stays reachable until it has learned of its removal.
+
+Messages from an unknown sender are accepted only while this member's configuration may be out of date. Asking
+the known members about the sender would fail just when it matters, because they may all have been replaced.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -8,7 +8,11 @@ empty directory has kept neither, so a voter is not a member id but a member id 
     last leader that committed an entry of its own term. Only the sponsor names a directory for an open seat.
 
 Like a configuration, a name takes effect when it is appended. A reply that does not count is dropped, which
-to the core is a lost message. docs/decisions/030-members-that-lost-data.md has the argument for safety.
+to the core is a lost message. docs/guide/voting.md has the argument for safety.
+
+Two simpler rules fail. Counting every directory that the log does not contradict lets a member that missed a
+name count a wiped newcomer. Adding every member as a hidden learner keeps a cluster of two from taking in a
+replacement while one of them is down.
 """
 
 from collections.abc import Iterator, Sequence

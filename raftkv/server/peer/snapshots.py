@@ -4,6 +4,9 @@ The request is ``GET /raftkv/peer/snapshot/v1/INDEX-TERM?offset=N`` with a hello
 hexadecimal, as in the file names, and the offset is in bytes. The response body is the chunk; its headers
 give the size and SHA-256 of the whole file and the CRC-32 of the chunk. A broken connection costs only one
 chunk, and the sender never reads faster than the receiver writes.
+
+The sender keeps no state for a transfer, as it would have to if it pushed the file like etcd. Chunks in Raft
+messages (thesis §5.1) would make the file offset part of the core's state.
 """
 
 import re

@@ -12,8 +12,8 @@ Code that must not change anything takes a ``ReadableDisk``, the part of the int
 ``ReadOnlyDisk`` implements that part and nothing more.
 
 ``FileDisk`` runs its calls in order on one worker thread, and a write with its fsync costs one thread switch.
-On a disk whose fsync is about as fast as that switch, small writes run on the event loop instead
-(docs/decisions/018-inline-fsync.md).
+On a disk whose fsync is about as fast as that switch, small writes run on the event loop instead. A
+lighter executor would not help, because the time goes into waking the thread and passing the GIL.
 """
 
 import asyncio

@@ -9,6 +9,9 @@ detects a batch that comes from another position or from an earlier use of the f
 Each batch header starts with the log's *marker*, eight random bytes chosen when the log was created. After
 corrupt data, recovery finds later batches by searching for the marker. Clients cannot guess it, so no stored
 value can be mistaken for a batch.
+
+Batches are not split into fixed blocks, as in LevelDB's log, because a large one would need thousands of
+fragment headers. They are not padded to sectors either, because a sector is assumed to be written atomically.
 """
 
 import struct

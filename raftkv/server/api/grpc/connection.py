@@ -2,7 +2,10 @@
 
 Incoming data goes straight to its stream's ``Receiver``. Everything that a client can make the member buffer
 is bounded: open streams, header blocks, unread data, and replies to control frames.
-``docs/decisions/025-http2.md`` explains why no library is used.
+
+No library is used: grpclib takes several times the CPU time for a call and reads a whole message before its
+size can be checked, and grpcio needs its own threads and port. Header decompression is left to hpack, because
+it is large and has a history of vulnerabilities.
 """
 
 import asyncio

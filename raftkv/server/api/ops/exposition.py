@@ -1,6 +1,7 @@
 """The Prometheus text exposition format, version 0.0.4.
 
-docs/decisions/001-dependencies.md explains why Prometheus' Python library is not used.
+prometheus_client is not used: it appends ``_total`` to every counter, which three of etcd's lack, and it is
+several times slower.
 """
 
 from collections.abc import Iterable, Mapping

@@ -35,13 +35,13 @@ EXPORT_PAUSE_RATIO: Final = 1.0
 """The same for a backup in etcd's format, which is several times the work and has a client waiting."""
 
 COOLDOWN_RATIO: Final = 5.0
-"""After a snapshot that took t, wait this many times t, unless one is overdue or requested (decision 029).
-"""
+"""After a snapshot that took t, wait this many times t, unless one is overdue or requested."""
 
 GROWTH_RATIO: Final = 1.25
 SMALL_STORE_KEYS: Final = 10_000
 """A store with ``GROWTH_RATIO`` times the keys of its snapshot is being filled, and gets no cooldown.
 
+At the next start, replaying the put of a new key would take four times as long as loading it from a snapshot.
 A snapshot with fewer than ``SMALL_STORE_KEYS`` keys counts as having that many.
 """
 
