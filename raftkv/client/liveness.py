@@ -12,6 +12,9 @@ Which member answers a probe is no evidence of a fault: behind a load balancer, 
 etcd loads the values even for a read of keys only. So the probe of a watch first asks only for a header. It
 reads the keys if another member than the stream's has answered, and something has been written.
 
+A quiet stream is not simply reopened, because it would never get a progress notification and would fall
+behind compaction. Progress requests cannot serve as heartbeats, because etcd's gateway is half duplex.
+
 This module does no I/O.
 """
 

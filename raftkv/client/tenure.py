@@ -7,6 +7,9 @@ An attempt to acquire whose outcome is unknown (for example, the member that was
 behalf crashed) is never retried with the same lease: when that member notices, it deletes the lease's key, on
 which the second attempt might by then rely. Instead the lease is revoked, which makes the first attempt
 harmless, and the next attempt gets a new lease.
+
+Closing the client revokes no lease, because the next holder would start while this one's block still runs.
+Nor does garbage collection release a lock, because a program may acquire it once and hold it until it exits.
 """
 
 import math

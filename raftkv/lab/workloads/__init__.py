@@ -1,4 +1,8 @@
-"""Workloads: what clients do in the simulator and in chaos runs, and how their histories are checked."""
+"""Workloads: what clients do in the simulator and in chaos runs, and how their histories are checked.
+
+A client performs one operation at a time, and the operation's text fixes every random choice. So each is one
+line of a simulator script, and a failing script can be shrunk by deleting lines.
+"""
 
 from collections.abc import Callable
 from functools import partial

@@ -1,4 +1,4 @@
-"""Runner for short calls, which serves them in batches and without a task for each (decision 019).
+"""Runner for short calls, which serves them in batches and without a task for each.
 
 A task and a timer for its deadline cost about as much as a put itself. So the calls that arrive in one
 iteration of the event loop start together, share one timer, and are resumed directly by the futures that they

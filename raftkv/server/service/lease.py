@@ -144,7 +144,7 @@ class LeaseService:
                 check_read(ranges, bounds(key, b""))
             await asyncio.sleep(0)
 
-    # ---------------------------------------------------------------- batched keepalives (decision 019)
+    # ---------------------------------------------------------------- batched keepalives
 
     async def keep_alive_shared(self, request: LeaseKeepAliveRequest) -> LeaseKeepAliveResponse:
         """Like ``keep_alive_once``, but the leader renews the leases of concurrent calls in one batch."""

@@ -3,6 +3,9 @@
 The change log decides the outcome of most indeterminate operations. One whose value was written took effect
 at that revision, and one whose value was never written had no effect. That leaves almost nothing to search.
 It also makes the check stricter, because the change log must agree with the responses.
+
+The check then trusts the change log. It misses a bug that corrupts the log on all members alike, if every
+response still fits. Raft's invariants and the durability check cover that case.
 """
 
 from collections import Counter

@@ -1,12 +1,13 @@
-"""A fast path for the most frequent HTTP/1.1 calls, which bypasses aiohttp's request objects (decision 017).
+"""A fast path for the most frequent HTTP/1.1 calls, which bypasses aiohttp's request objects.
 
 A client sends the same head (request line and headers) with every request of one kind, except for the body's
 length. ``HeaderCache`` lets aiohttp's parser read each head once and remembers the call that it leads to.
 ``FastPathConnection`` passes later requests with the same head straight to their route, a small one as part
 of a batch, and writes the response itself.
 
-There is still only one parser. A head that it rejects, and every request that is not an ordinary call with
-a small body, takes the plain path of ``HttpConnection``. Clients get the same responses on both paths.
+There is still only one parser, because two that disagree on where a request ends allow request smuggling. A
+head that it rejects, and every request that is not an ordinary call with a small body, takes the plain path
+of ``HttpConnection``. Clients get the same responses on both paths.
 """
 
 import asyncio

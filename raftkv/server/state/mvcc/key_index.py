@@ -6,7 +6,7 @@ microseconds even in the worst case: a block may be split, but the whole map is 
 dict is (23 ms at 700,000 keys). A range is read by slicing lists. A reader remembers only the last key it
 saw, so the map may change between two reads.
 
-The measurements behind this choice are in docs/decisions/002-key-index.md.
+sortedcontainers' ``SortedDict`` finds a key faster, but it has that dict's pauses, and needs more memory.
 """
 
 from bisect import bisect_left
