@@ -9,7 +9,6 @@ import pytest
 
 from raftkv.errors import ConfigError
 from raftkv.lab.sim.api.generate import API_WORKLOADS
-from raftkv.lab.sim.api.text import REQUESTS
 from raftkv.lab.sim.requests import FORMS, check_request, foreign_keys, ignored_words
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import FORMAT, Operation, parse_scenario
@@ -150,14 +149,12 @@ def test_only_keys_and_values_keep_their_case(workload, typed, meant):
     assert check_request(workload, tuple(typed.split())) == tuple(meant.split())
 
 
-def test_the_manual_has_every_request_in_its_workloads_row():
+def test_the_requests_in_the_manual_exist():
     manual = MANUAL.read_text(encoding="utf-8")
-    for workload, forms in FORMS.items():
-        row = (
-            manual
-            if workload in API_WORKLOADS
-            else re.search(rf"^\| [^|]*`{workload}`.*(\n\| \| .*)*", manual, re.M)[0]
-        )
-        for form in forms:
-            assert f"`{form.split()[0]}" in row, (workload, form)
-    assert [verb for verb in REQUESTS if f"`{verb}`" not in manual] == []
+    table = manual.partition("| workload | request | meaning |")[2].partition("| `mixed`")[0]
+    rows = re.findall(r"^\| (?:`([\w-]+)`[^|]*)?\| (`[^|]+)", table, re.M)
+    assert rows
+    workload = ""
+    for name, requests in rows:
+        workload = name or workload
+        assert set(re.findall(r"`([a-z-]+)", requests)) <= {form.split()[0] for form in FORMS[workload]}

@@ -4,6 +4,9 @@ The checks sample the members a few times per simulated second. Each demands som
 and links that it concerns have been healthy (see ``health``) for longer than any retry of a correct member
 takes. A cluster that is merely slow, because its limits are small, passes: replication must advance, and only
 requests to a member that keeps up have a deadline.
+
+Raft itself can miss the limit on elections under a harsh script. For example, a member whose clock runs three
+times as fast, and which gets no answers, can keep winning the others' votes and so reset their timers.
 """
 
 from collections import Counter, deque

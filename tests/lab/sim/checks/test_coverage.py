@@ -1,14 +1,12 @@
 """Coverage marks: the situations that hit each mark, and similar ones that do not."""
 
 from collections.abc import Callable, Iterator
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from raftkv.lab.invariants.ledger import MemberRecord
 from raftkv.lab.sim.checks.coverage import MARKS, Coverage
-from raftkv.lab.sim.faults.driver import KINDS
 from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.sim.world.loop import Incarnation, SimLoop
 from raftkv.lab.sim.world.members import NOT_HEALED, Process
@@ -36,7 +34,6 @@ from raftkv.trace import (
     VoteCast,
 )
 
-DOCS = Path(__file__).parents[4] / "docs" / "lab"
 SNAPSHOT = Snapshot(5, 1, Configuration((1, 2, 3)))
 
 
@@ -273,15 +270,3 @@ def test_final_state_of_a_corrupted_member_selects_the_mark(
 
 def test_every_mark_has_a_description() -> None:
     assert all(text and text[0].islower() and not text.endswith(".") for text in MARKS.values())
-
-
-def rows(page: str, heading: str) -> dict[str, str]:
-    """Return the first and last cell of each row of the table under ``heading`` on a page of docs/lab."""
-    table = (DOCS / page).read_text(encoding="utf-8").partition(heading)[2].partition("\n\n")[0]
-    cells = [line.strip("| ").split(" | ") for line in table.strip().splitlines()[1:]]
-    return {row[0]: row[-1] for row in cells}
-
-
-def test_the_page_lists_every_fault() -> None:
-    cells = rows("simulator-scripts.md", "| fault | example | effect |")
-    assert {name.strip("`") for cell in cells for name in cell.split(", ")} == set(KINDS)

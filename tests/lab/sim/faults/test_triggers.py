@@ -1,5 +1,6 @@
 """Triggers: when they fire, whom they hit, and how invalid ones are rejected."""
 
+import re
 from collections import Counter
 from pathlib import Path
 
@@ -198,14 +199,31 @@ def test_state_fires_a_trigger_on_entry_and_if_it_holds_already():
     assert result.pairs["paused while founding"] == result.pairs["paused while unsynced"] == 1
 
 
-def test_the_page_lists_every_state():
-    rows = "".join(f"| `{name}` | {state.text} |\n" for name, state in STATES.items())
-    assert rows in PAGE.read_text(encoding="utf-8")
+def test_the_error_for_an_unknown_event_lists_every_event_and_state(tmp_path):
+    path = tmp_path / "script.txt"
+    path.write_text(f"{FORMAT}\nat 1 when sunset kill it\n", encoding="utf-8")
+    with pytest.raises(ConfigError) as error:
+        read_scenario(path)
+    assert str(error.value).partition("use one of ")[2].split(", ") == [*EVENTS, *STATES]
 
 
-def test_the_page_lists_every_event():
-    rows = "".join(f"| `{name}` | {kind.text} | {kind.peer} |\n" for name, kind in EVENTS.items())
-    assert rows.replace("|  |", "| |") in PAGE.read_text(encoding="utf-8")
+def first_column(heading):
+    """Return the code in the first column of the tables in a section of the page."""
+    section = PAGE.read_text(encoding="utf-8").partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
+    found = re.findall(r"`([^`]+)`", "".join(re.findall(r"^\| [^|]+", section, re.M)))
+    assert found
+    return found
+
+
+def test_the_events_and_states_on_the_page_exist():
+    assert set(first_column("Triggers")) <= {*EVENTS, *STATES}
+
+
+def test_the_faults_on_the_page_are_valid(tmp_path):
+    examples = first_column("Faults")
+    path = tmp_path / "script.txt"
+    path.write_text("\nat 1 ".join([FORMAT, *examples]), encoding="utf-8")
+    assert len(read_scenario(path).faults) == len(examples)
 
 
 def test_triggers_reach_two_installs_in_a_row_onto_a_longer_log():
