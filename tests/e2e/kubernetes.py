@@ -5,7 +5,7 @@
 
 Controllers create, update and delete objects through the API servers while history is compacted. The watches
 are repeatedly disconnected and resume at another member, some after a new list. Every watch's events are
-compared with the acknowledged writes, and the exit code is 0 if they match. See docs/kubernetes.md.
+compared with the acknowledged writes, and the exit code is 0 if they match.
 """
 
 import argparse

@@ -119,7 +119,7 @@ def test_hourly_backup_works_with_tls_and_users(tmp_path: Path) -> None:
     assert "\nEnvironmentFile=-/etc/raftkv/backup.env\n" in (DEPLOYMENT / "raftkv-backup.service").read_text()
     (certs,) = re.findall(r"^\$ ./cluster.sh (certs .*)", (DEPLOYMENT / "tls.md").read_text(), re.M)
     must(command, *certs.split())
-    client = variables_on("backups.md")
+    client = variables_on("disaster-recovery.md")
     member = variables_on("tls.md") | {
         "RAFTKV_DATA_DIR": str(tmp_path / "host3"),
         "RAFTKV_LISTEN_CLIENT_URLS": client["RAFTKV_ENDPOINTS"],

@@ -1,4 +1,4 @@
-"""A real kube-apiserver, started by ``raftkv kube up``, on three members. See docs/kubernetes.md.
+"""A real kube-apiserver, started by ``raftkv kube up``, on three members. See docs/replace-etcd.md.
 
 The tests share one API server. Its watch cache is off for secrets, so their lists and watches reach raftkv as
 they are; those of config maps go through the cache.

@@ -1,4 +1,4 @@
-"""The table of etcd's flags, the values that etcd takes, and the table in the documentation."""
+"""The table of etcd's flags, and the values that etcd takes."""
 
 import re
 from pathlib import Path
@@ -238,21 +238,10 @@ def test_refusals_say_what_to_do(line, text):
         configured(line)
 
 
-def documented_rows():
-    for row in TABLE:
-        names = ", ".join(
-            f"`--{'[experimental-]' * (len(flag.names) - 1)}{flag.names[-1]}`" for flag in flags_in(row)
-        )
-        unless = f", unless `{row.harmless}`" if row.harmless else ""
-        note = re.sub("(--[a-z-]+)", r"`\1`", row.note)
-        yield f"| {names} | {row.treatment}{unless} | {note} |"
-
-
-def test_the_documentation_has_the_same_table():
+def test_the_manual_names_the_honoured_feature_gates():
     page = (ROOT / "docs" / "replace-etcd.md").read_text(encoding="utf-8")
-    table = page.partition("\n## All flags\n")[2]
-    assert [line for line in table.splitlines() if line.startswith("| `--")] == list(documented_rows())
-    assert [gate for gate in FEATURE_GATES if f"`{gate}`" not in page] == []
+    named = {gate for gate in FEATURE_GATES if f"`{gate}`" in page}
+    assert named == {gate for gate, flag in FEATURE_GATES.items() if flag}
 
 
 CLIENT_TLS = "--auto-tls --listen-client-urls=https://127.0.0.1:1"
