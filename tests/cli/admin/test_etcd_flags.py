@@ -241,7 +241,8 @@ def test_refusals_say_what_to_do(line, text):
 def test_the_manual_names_the_honoured_feature_gates():
     page = (ROOT / "docs" / "replace-etcd.md").read_text(encoding="utf-8")
     named = {gate for gate in FEATURE_GATES if f"`{gate}`" in page}
-    assert named == {gate for gate, flag in FEATURE_GATES.items() if flag}
+    rows = {gate: ETCD_FLAGS[flag].row for gate, flag in FEATURE_GATES.items() if flag}
+    assert named == {gate for gate, row in rows.items() if row.treatment is HONOURED} | {"AllAlpha"}
 
 
 CLIENT_TLS = "--auto-tls --listen-client-urls=https://127.0.0.1:1"
