@@ -1,1 +1,1 @@
-"""etcd's backup format: a bbolt database with etcd's buckets. ``docs/migrate.md`` says what it is for."""
+"""etcd's backup format: a bbolt database with etcd's buckets. See ``docs/replace-etcd.md``."""
