@@ -252,6 +252,23 @@ def test_the_playground_says_when_it_runs_an_earlier_answer(page, course_url):
     expect(page.locator("#notice")).to_contain_text("your code cannot run")
 
 
+@pytest.mark.parametrize("action", ["#heal", "#forward", "#back"])
+def test_the_playground_withdraws_an_error_when_the_earlier_run_goes_on(page, action):
+    visit(page, "write/6")
+    type_all(page, "this is ( not Python")
+    visit(page, link_to("raftkv", ELECTED))
+    settle(page)
+    page.get_by_label("Core").select_option(label="Use my code: exercise 6")
+    expect(page.locator("#notice")).to_contain_text("your code cannot run")
+    settle(page)
+    expect(page.locator("#notice")).to_be_visible()
+    expect(page.locator("#core")).to_have_value("raftkv")
+    before = page.locator("#move").inner_text()
+    page.locator(action).click()
+    expect(page.locator("#move")).not_to_have_text(before)
+    expect(page.locator("#notice")).to_be_hidden()
+
+
 def test_a_move_that_an_earlier_one_has_made_impossible_is_refused(page):
     visit(page, link_to("raftkv", ELECTED))
     settle(page)
