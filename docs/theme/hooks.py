@@ -44,6 +44,9 @@ COURSE = "learn"
 COURSE_TITLES = {' "The course in a browser"': "", ' "Install from the site"': "#install"}
 """A link with such a title opens that place of the course. In a checkout, it leads to its own target."""
 
+COURSE_HEADING = "\n## The course in a browser\n"
+"""The student's page says there how to serve the course. The site has the course, so it adds a link."""
+
 CHAPTER_LINKS = {
     "](#install)": f"](../{COURSE}/index.html#install)",
     "](#drills)": "](../drills.md)",
@@ -51,7 +54,7 @@ CHAPTER_LINKS = {
 }
 """Links that the course's page resolves, and what they become in the manual's copy of a chapter."""
 
-LINK = re.compile(r'\[(?P<text>[^][]+)\]\((?P<path>[\w./-]+)(?P<rest>#[\w-]+| "[^"]+"|)\)')
+LINK = re.compile(r'\[(?P<text>[^][]+)\]\((?P<path>[\w./-]+)(?P<anchor>#[\w-]+|)(?P<title> "[^"]+"|)\)')
 
 
 def fill(items: list[Any], folder: Path) -> list[Any]:
@@ -97,9 +100,12 @@ def on_files(files: Files, config: Any) -> Files:
 def on_page_markdown(markdown: str, page: Any, **_: Any) -> str:
     """Adapt a page's links and tables, and load Mermaid if it has a diagram."""
     source = page.file.src_uri
-    if source.startswith(("decisions/", "guide/")):
+    if source.startswith("guide/"):
         page.meta["search"] = {"boost": 0.3}  # whoever searches usually wants to know how, not why
     markdown = LINK.sub(lambda link: relink(link, source), markdown)
+    if source == "course/student.md":
+        link = f"**[Open the course]({relative(f'{COURSE}/index.html', source)})** on this site."
+        markdown = markdown.replace(COURSE_HEADING, f"{COURSE_HEADING}\n{link}\n")
     if source.startswith("chapters/"):
         for link, target in CHAPTER_LINKS.items():
             markdown = markdown.replace(link, target)
@@ -121,10 +127,11 @@ def relink(link: re.Match[str], source: str) -> str:
     target = posixpath.normpath(posixpath.join(directory, link["path"]))
     if not (ROOT / target).exists():
         return link[0]  # mkdocs reports it
-    if (place := COURSE_TITLES.get(link["rest"])) is not None:
-        return f"[{link['text']}]({relative(f'{COURSE}/index.html', source)}{place}{link['rest']})"
+    if (place := COURSE_TITLES.get(link["title"])) is not None:
+        return f"[{link['text']}]({relative(f'{COURSE}/index.html', source)}{place}{link['title']})"
     if target.startswith("docs/") or target in ROOT_PAGES:
-        return f"[{link['text']}]({relative(target.removeprefix('docs/'), source)}{link['rest']})"
+        path = relative(target.removeprefix("docs/"), source)
+        return f"[{link['text']}]({path}{link['anchor']}{link['title']})"
     return link["text"]
 
 

@@ -323,7 +323,7 @@ def test_a_chapter_may_show_a_program_that_lacks_an_await(tmp_path):
 
 
 def test_the_example_in_the_manual_builds_and_a_pause_breaks_its_repair(tmp_path):
-    page = (ROOT / "docs" / "course" / "programs.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs" / "course" / "chapters.md").read_text(encoding="utf-8")
     blocks = re.findall(r"`(python \w+|script)`[^`|\n]*:\n\n```text\n(.*?)```", page, re.S)
     text = "# Counters\n## Count twice\n" + "".join(f"```{kind}\n{code}```\n" for kind, code in blocks)
     (tmp_path / "counters.md").write_text(text, encoding="utf-8")

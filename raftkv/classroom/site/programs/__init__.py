@@ -1,4 +1,4 @@
-"""Screens on which the reader schedules programs that use etcd. docs/course/programs.md has their format.
+"""Screens on which the reader schedules programs that use etcd. docs/course/chapters.md has their format.
 
 =============  ==========================================================================
 ``etcd``       raftkv's state machine and watches, as one server that never fails

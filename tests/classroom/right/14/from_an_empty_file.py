@@ -1,4 +1,4 @@
-"""Figure 2 written from docs/core-contract.md alone: no base class, no trace events, no optional method.
+"""Figure 2 written from docs/course/core-contract.md alone: no base class, trace event or optional method.
 
 The class attributes are choices that the contract leaves open; tests/classroom/test_whole_core.py varies them.
 """
