@@ -50,7 +50,7 @@ _WRITE = (
     ("deliver n1->n2", "n2 stores the entry and replies. The client is still waiting."),
     (
         "deliver n2->n1",
-        "Two of three servers have x=1, which is a majority. So it is committed, and the client gets its OK.",
+        "The leader's new entry is on two of three servers, a majority. So it commits x=1, and answers OK.",
     ),
     ("stabilize", "n3 was slow, and nobody had to wait for it. Now it has the entry too."),
     ("tick n1 1; stabilize", "The leader's next message tells the others that x=1 is committed."),

@@ -33,8 +33,8 @@ An exercise without cases (the quiz, or invariants to write) sends explicit quer
 ``matching``      matches owners to the students on a roster
 ``roster``        joins these into the students of a class, with warnings about files that are not graded
 ``gradebooks``    writes import files for Canvas and Moodle
-``formats``       writes grades for Gradescope, GitHub Classroom, JUnit, CSV and HTML (``class_page``)
-``kit``           writes an autograder for Gradescope or GitHub Classroom, which runs ``autograder``
+``formats``       writes grades for Gradescope, JUnit, CSV and HTML (``class_page``)
+``kit``           writes an autograder for Gradescope or GitHub Actions, which runs ``autograder``
 ``wheel``         archives raftkv itself, for a kit and for the site
 ``review``        writes the follow-up questions and the similar answers as text
 ================  =======================================================================================

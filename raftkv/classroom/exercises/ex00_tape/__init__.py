@@ -53,9 +53,7 @@ QUESTIONS = (
         },
     ),
     Question(
-        Claim(
-            "committed", "§3.5", "An entry is committed once the leader that created it has it on a majority."
-        ),
+        Claim("committed", "§3.5", "An entry of the leader's own term is committed once a majority has it."),
         "a c",
         {
             "a": (16, "A server applies only committed entries."),
