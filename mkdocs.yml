@@ -46,7 +46,6 @@ markdown_extensions:
         - {name: mermaid, class: mermaid, format: !!python/name:pymdownx.superfences.fence_code_format ""}
   - pymdownx.highlight: {guess_lang: false}
 
-# "*" matches several pages, so a new decision record needs no line here.
 nav:
   - Home: index.md
   - quick-start.md
@@ -55,47 +54,37 @@ nav:
       - Open the course: learn/index.html
       - Read the chapters: [] # filled by docs/theme/chapters.py
       - course/student.md
-      - course/scenarios.md
       - course/project.md
       - course/core-contract.md
       - course/teacher.md
       - course/lessons.md
       - course/grading.md
-      - A site for your class: course/site.md
       - course/chapters.md
-      - course/programs.md
   - Use a cluster:
-      - local-cluster.md
       - experiments.md
+      - local-cluster.md
       - drills.md
-      - live-page.md
       - cli.md
       - client.md
-      - client-in-production.md
       - recipes.md
-      - testing.md
       - replace-etcd.md
-      - migrate.md
-      - kubernetes.md
   - Operate a cluster:
       - deployment/index.md
       - deployment/maintenance.md
       - upgrading.md
       - deployment/tls.md
-      - deployment/backups.md
       - deployment/disaster-recovery.md
       - monitoring/index.md
       - SECURITY.md
   - Test a system:
-      - lab/chaos.md
       - lab/own-system.md
       - lab/maelstrom.md
+      - lab/chaos.md
       - lab/histories.md
+      - testing.md
       - lab/simulator.md
-      - lab/simulator-checks.md
       - lab/simulator-scripts.md
       - lab/results.md
-      - lab/found-bugs.md
   - Guide to the code:
       - guide/overview.md
       - guide/raft.md
@@ -105,10 +94,9 @@ nav:
       - guide/put.md
       - guide/reads-and-membership.md
       - guide/lab.md
+      - guide/design.md
+      - guide/voting.md
       - CONTRIBUTING.md
   - Reference:
       - reference/*.md
       - CHANGELOG.md
-  - Decisions:
-      - decisions/index.md
-      - decisions/0*.md

@@ -25,8 +25,8 @@ DESCRIPTION = "A Raft key-value store that speaks etcd v3's API."
 USAGE = "raftkv SUBCOMMAND [options] [arguments]"
 EXIT_CODES = """\
 0 success, 1 failure, 2 usage error, 3 not found, 4 txn compare failed,
-5 no leader or timeout, 6 unreachable, 7 unknown outcome (the write may have taken effect)
-or inconclusive chaos run."""
+5 no leader or timeout, 6 unreachable or, for status, unhealthy,
+7 unknown outcome (the write may have taken effect) or no verdict."""
 
 
 class Group(NamedTuple):
