@@ -10,5 +10,8 @@ A start has two phases, so that one that is refused changes nothing.
 A start is refused only if it could lose data or serve wrong data. The first sentence of a refusal says what
 is wrong, and the second what to do.
 
+A port that another program takes between the phases still fails the start after it has written. As in etcd,
+files that a run as root writes cannot be opened by the service's user afterwards.
+
 ``earlier_releases.py`` has the cases that only a directory of release 0.3.0 or 0.4.0 needs.
 """

@@ -2,6 +2,8 @@
 
 One task per peer maintains the stream. While it is open, messages go to its ``Outbox``. Otherwise they are
 dropped, because Raft resends whatever still matters.
+
+Only Linux has ``TCP_USER_TIMEOUT``. Elsewhere the sender is slow to notice that a peer has vanished.
 """
 
 import asyncio

@@ -7,6 +7,9 @@ chunk, and the sender never reads faster than the receiver writes.
 
 The sender keeps no state for a transfer, as it would have to if it pushed the file like etcd. Chunks in Raft
 messages (thesis §5.1) would make the file offset part of the core's state.
+
+Each chunk must arrive within a minute by default, so a link must carry at least 35 kbit/s. A follower that
+restarts begins the transfer again.
 """
 
 import re
