@@ -136,3 +136,16 @@ def test_cancelled_lock_request_stops_waiting(cluster: SimCluster) -> None:
 @pytest.mark.parametrize("length", [0, 126, 127, 128, 255, 900])
 def test_status_of_any_length_is_read(length: int) -> None:
     assert wire.status_in(replies.trailers_only(Status(3, 400, "x" * length))) == (3, "x" * length)
+
+
+def test_a_world_that_is_interrupted_while_it_routes_a_call_can_be_closed(
+    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def interrupt(*_: object) -> None:
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(wire, "headers_of", interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        cluster.loop.run_until_complete(port(cluster).call(PutRequest(b"a", b"1")))
+    cluster.world.close()
+    assert not any(one.tasks for one in cluster.world.stopped_incarnations)
