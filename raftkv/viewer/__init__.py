@@ -20,8 +20,9 @@ not know where a document comes from. A document is plain JSON::
       "checked": false                             optional: nothing was checked, so no verdict is shown
     }
 
-Times are seconds from the start of the run. A *lane* is a position in ``lanes``, an *entry* is a position in
-``entries``, and so on. Keys marked with "?" are optional.
+Times are seconds from the start of the run. With ``chapters`` they only space the events, and are not shown.
+A *lane* is a position in ``lanes``, an *entry* is a position in ``entries``, and so on. Keys marked with "?"
+are optional.
 
 step
     ``t``, ``lane`` (null if it concerns no member) and ``text``. ``weight``? is 2 for an important step such

@@ -2,6 +2,7 @@
 
 const MAX_MESSAGES = 1200;
 const MAX_DOTS = 1500;
+const MIN_TICK_PIXELS = 90;
 
 function arrowHead(x1, y1, x2, y2) {
   const angle = Math.atan2(y2 - y1, x2 - x1);
@@ -70,8 +71,20 @@ function diagramPanel(trace, cursor) {
     );
   }
 
-  function ticks() {
-    const wanted = ((view.to - view.from) / (width - GUTTER)) * 90;
+  // Return a tick at the beginning of each chapter that has room for one.
+  function chapterTicks() {
+    const found = [];
+    let begin = trace.begin;
+    for (const [number, chapter] of trace.chapters.entries()) {
+      const hasRoom = !found.length || begin - found.at(-1)[0] >= timeOf(MIN_TICK_PIXELS);
+      if (hasRoom && isVisible(begin, begin)) found.push([begin, `step ${number + 1}`]);
+      begin = steps[chapter.step].t;
+    }
+    return found;
+  }
+
+  function timeTicks() {
+    const wanted = timeOf(MIN_TICK_PIXELS);
     const power = 10 ** Math.floor(Math.log10(wanted));
     const step = [1, 2, 5, 10].map((one) => one * power).find((one) => one >= wanted);
     const digits = Math.max(0, -Math.floor(Math.log10(step) + 1e-9));
@@ -83,7 +96,7 @@ function diagramPanel(trace, cursor) {
   }
 
   function drawAxis(into, height) {
-    for (const [t, label] of ticks()) {
+    for (const [t, label] of isTimed(trace) ? timeTicks() : chapterTicks()) {
       into.push(line(x(t), AXIS - 4, x(t), height, "grid"));
       into.push(draw("text", { x: x(t) + 2, y: 11, class: "tick" }, label));
     }
@@ -130,7 +143,7 @@ function diagramPanel(trace, cursor) {
         "path",
         { d: `M${x1} ${y1}L${x2} ${y2}${head}`, class: kinds.join(" ") },
         undefined,
-        messageText(lanes, message),
+        messageText(trace, message),
       ),
     );
     if (message.lost !== undefined) {

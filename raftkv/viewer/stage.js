@@ -93,8 +93,8 @@ function stagePanel(trace, replay, cursor, playback, actions) {
     const step = steps[cursor.current];
     const chapter = chapters?.findIndex((one) => one.step >= cursor.current) ?? -1;
     const isNarrated = chapter >= 0 && cursor.byChapter();
-    at("caption-count").textContent =
-      chapter >= 0 ? `step ${chapter + 1} of ${chapters.length}` : `${step.t.toFixed(3)} s`;
+    const time = isTimed(trace) ? `${step.t.toFixed(3)} s` : "";
+    at("caption-count").textContent = chapter >= 0 ? `step ${chapter + 1} of ${chapters.length}` : time;
     at("caption-text").textContent = at("caption-text").title = isNarrated
       ? chapters[chapter].text
       : memberPrefix(lanes, step) + step.text;

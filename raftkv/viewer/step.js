@@ -34,15 +34,22 @@ const RULES = [
 const memberPrefix = (lanes, step) => (step.lane === null ? "" : `${lanes[step.lane]} `);
 const seconds = (t) => `${t.toFixed(6)} s`;
 
-function messageText(lanes, message) {
+// A script, which has chapters, runs without a clock. Its times only order the events, and are never shown.
+const isTimed = (trace) => !trace.chapters;
+
+function messageText(trace, message) {
+  const { lanes } = trace;
+  const when = (t) => (isTimed(trace) ? ` ${seconds(t)}` : "");
   let fate = "in flight";
-  if (message.arrived !== undefined) fate = `arrived ${seconds(message.arrived)}`;
+  if (message.arrived !== undefined) fate = `arrived${when(message.arrived)}`;
   else if (message.lost !== undefined) fate = `lost: ${message.why}`;
-  return `${message.kind} ${lanes[message.from]} \u2192 ${lanes[message.to]}, sent ${seconds(message.sent)}, ${fate}: ${message.text}`;
+  return `${message.kind} ${lanes[message.from]} \u2192 ${lanes[message.to]}, sent${when(message.sent)}, ${fate}: ${message.text}`;
 }
 
 // Return the panel's paint function, which takes the states before the step. `go` jumps to a step.
-function stepPanel({ lanes, steps, messages, entries, failure }, cursor, go) {
+function stepPanel(trace, cursor, go) {
+  const { lanes, steps, messages, entries, failure } = trace;
+
   function ruleOf(step) {
     if (step.rule) return step.rule;
     const message = messages[step.message];
@@ -66,14 +73,15 @@ function stepPanel({ lanes, steps, messages, entries, failure }, cursor, go) {
     const { current, following } = cursor;
     const step = steps[current];
     const failed = current === failure?.step;
-    at("where").textContent = `Step ${current + 1} of ${steps.length}, ${seconds(step.t)}`;
+    const time = isTimed(trace) ? `, ${seconds(step.t)}` : "";
+    at("where").textContent = `Step ${current + 1} of ${steps.length}${time}`;
     at("what").textContent =
       memberPrefix(lanes, step) +
       step.text +
       (failed && failure.rule ? ` \u2013 violates ${failure.source || failure.check}: ${failure.rule}` : "");
     at("what").className = failed ? "failed" : "";
     at("where").parentElement.setAttribute("aria-live", following ? "off" : "polite");
-    at("carried").textContent = step.message === undefined ? "" : messageText(lanes, messages[step.message]);
+    at("carried").textContent = step.message === undefined ? "" : messageText(trace, messages[step.message]);
     at("rule").textContent = ruleOf(step);
     at("changes").replaceChildren(...changeTexts(step, before).map((text) => make("li", "", text)));
   }
@@ -87,7 +95,8 @@ function stepPanel({ lanes, steps, messages, entries, failure }, cursor, go) {
       const step = steps[number];
       let kind = weight(step) >= 2 ? "big" : "";
       if (number === failure?.step) kind = "failed";
-      const button = make("button", kind, `${step.t.toFixed(4)} ${memberPrefix(lanes, step)}${step.text}`);
+      const label = isTimed(trace) ? step.t.toFixed(4) : number + 1;
+      const button = make("button", kind, `${label} ${memberPrefix(lanes, step)}${step.text}`);
       button.title = step.text;
       button.tabIndex = -1;
       if (number === current) button.setAttribute("aria-current", "step");

@@ -8,8 +8,10 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 
 from raftkv.classroom.lecture import LECTURES, record_lecture
+from raftkv.lab.sim.report.script_timeline import record_schedule
 from raftkv.lab.sim.report.timeline import record_timeline
 from raftkv.lab.sim.scenario_file import parse_scenario
+from raftkv.raft import make_core
 from raftkv.viewer import render
 from tests.page.tab import assert_on_first_screen
 from tests.viewer.documents import evil, small
@@ -152,6 +154,17 @@ def test_guided_scenario_steps_by_narration_or_by_message(show):
     page.get_by_label("every message").check()
     page.keyboard.press("ArrowRight")
     expect(page.locator("#caption-text")).to_contain_text("n2 receives RequestVote from n1")
+
+
+def test_a_run_of_bare_cores_counts_steps_and_shows_no_seconds(show):
+    page = show(render(record_schedule(["cluster 3 chance 0", "timeout n1", "stabilize"], make_core, "x")))
+    page.get_by_label("every message").check()
+    for key in ("End", "ArrowLeft", "0"):
+        page.keyboard.press(key)
+    expect(page.locator("#carried")).to_contain_text("\u2192")
+    expect(page.locator("#picture .tick").last).to_have_text("step 3")
+    texts = page.locator("#picture, #where, #carried, #around").all_text_contents()
+    assert not re.search(r"\d\.\d{3}|\d s\b", " ".join(texts))
 
 
 def test_split_vote_shows_each_vote_and_counts_only_those_that_have_arrived(show):
