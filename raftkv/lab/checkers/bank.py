@@ -43,6 +43,12 @@ def check_bank(
     return one_of_each(anomalies, steps=sum(len(_balances(read)) for read in reads))
 
 
+def problem_of(anomaly: Anomaly) -> str:
+    """Return what the read of a bank's anomaly saw, such as "saw a total of 7 instead of 10"."""
+    [read] = anomaly.operations
+    return anomaly.text.partition(_read(read))[2].strip()
+
+
 def _transferred_between(history: Sequence[Operation]) -> set[str]:
     """Return the accounts that acknowledged transfers name."""
     accounts: set[str] = set()

@@ -1,6 +1,6 @@
 """The result of checking a history, and the collection and wording of its anomalies."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from enum import Enum
 from typing import Any, NamedTuple
 
@@ -25,13 +25,18 @@ class Anomaly(NamedTuple):
     text: str
     operations: tuple[Operation, ...] = ()
 
+    def converted(self, convert: Callable[[Operation], Operation]) -> "Anomaly":
+        """Return the same anomaly with another form of each operation, such as one with times in seconds."""
+        return self._replace(operations=tuple(map(convert, self.operations)))
+
 
 class Verdict(NamedTuple):
     """The result of a check, and the number of steps that it took. With nothing to check, that is 0.
 
     For an invalid history, ``reason`` is a summary. A linearizability check also sets ``placed``, the longest
     valid order that it found, and ``refused``, the operations that could have come next but contradict it.
-    The other checks set ``anomalies``, with one example of each kind.
+    The other checks set ``anomalies``, with one example of each kind. Once the first wrong answer is known,
+    it alone is ``refused``, and the first anomaly is the one that it completes.
     """
 
     validity: Validity

@@ -45,7 +45,7 @@ from raftkv.lab.sim.world.loop import OWNER, Deadlock, Livelock, SimLoop
 from raftkv.lab.sim.world.members import CoreFactory, Member
 from raftkv.lab.sim.world.world import World, describe_error
 from raftkv.lab.workloads.port import ChangeHistory, Finding, Workload
-from raftkv.lab.workloads.timing import certificate_of
+from raftkv.lab.workloads.timing import blaming
 from raftkv.raft import Part, Role, make_core
 from raftkv.text.values import plain
 
@@ -172,11 +172,11 @@ def _play(
 
 
 def _blaming_first_wrong_answers(workload: Workload, truth: ChangeHistory) -> list[Finding]:
-    """Check a workload's histories. A finding names the first wrong answer, if a certificate shows it."""
+    """Check a workload's histories. An invalid finding names the first wrong answer, if that is found."""
     findings = workload.check(truth)
     for at, finding in enumerate(findings):
-        if finding.verdict.refused and (certificate := certificate_of(finding, workload.histories(truth))):
-            findings[at] = finding._replace(verdict=certificate.blaming(finding.verdict))
+        if finding.verdict.validity is Validity.INVALID:
+            findings[at] = finding._replace(verdict=blaming(finding, workload.histories(truth)))
     return findings
 
 

@@ -122,7 +122,8 @@ def test_anomalies_of_transactions_are_explained(tmp_path: Path, capsys: Output)
     first, *rest = capsys.readouterr().out.splitlines()
     assert first.startswith(f"{file}: invalid (2 operations")
     assert first.endswith("serializable, but not strict-serializable: G-single-realtime")
-    assert rest[0] == "  G-single-realtime:"
+    assert rest[0] == "  the first wrong answer: process 2: read x []; called at 2, answered at 3"
+    assert rest[1] == "  G-single-realtime:"
     assert "    T1 did not observe T2's append of 4 to x" in rest
     assert not any("could not be placed" in line for line in rest)
     assert run("--json", str(file), model="list-append") == 1
@@ -131,7 +132,7 @@ def test_anomalies_of_transactions_are_explained(tmp_path: Path, capsys: Output)
     anomalies: Any = answer["anomalies"]
     assert [one["name"] for one in anomalies] == ["G-single-realtime"]
     assert [one["process"] for one in anomalies[0]["operations"]] == [2, 1]
-    assert "refused" not in answer
+    assert answer["refused"] == anomalies[0]["operations"][:1]
 
 
 def test_json_has_the_transactions_on_which_a_cycle_rests(tmp_path: Path, capsys: Output) -> None:

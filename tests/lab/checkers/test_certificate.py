@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftkv.lab.checkers import Operation, Outcome, Records, Validity, check
+from raftkv.lab.checkers import Operation, Outcome, Records, Validity, certificate, check
 from raftkv.lab.checkers.certificate import find_certificate, forgotten
 from raftkv.lab.checkers.linearizability.key_spans import have_conflict
 from tests.examples import scaled
@@ -133,3 +133,37 @@ def test_a_write_that_would_explain_the_answer_is_ruled_out_too():
     ]
     found = certificate_of("cas-register", history)
     assert (found.wrong, found.answers) == (wrong, (excuse, history[3]))
+
+
+@pytest.mark.parametrize(
+    ("name", "request_", "answer", "claim"),
+    [
+        ("cas-register", ("read", "k"), 5, "no request could have written 5 by then"),
+        ("cas-register", ("cas", "k", 5, 6), True, "no request could have written 5 by then"),
+        ("cas-register", ("cas", "k", None, 6), False, "no request could have changed the initial value"),
+        ("kv-append", ("get", "k"), "ab", 'no request could have written "ab" by then'),
+        ("mvcc-kv", ("get", "k"), (1, ("v", 1, 1, 1)), 'no request could have written "v" by then'),
+        ("mvcc-kv", ("put", "k", "v"), (7, None), "cannot lead to this result at revision 7"),
+    ],
+)
+def test_a_single_answer_is_told_why_it_is_wrong(name, request_, answer, claim):
+    assert claim in certificate_of(name, [Operation(1, 0, 1, request_, answer)]).claim
+
+
+def test_the_search_repeats_no_verdict_and_checks_other_keys_only_up_to_the_wrong_answer(monkeypatch):
+    history = [
+        Operation(1, 0, 9, ("read", "other"), 1),
+        Operation(2, 1, 2, ("write", "other", 0)),
+        wrong := Operation(3, 3, 4, ("read", "k"), 5),
+        Operation(3, 5, 6, ("write", "k", 1)),
+        Operation(2, 7, 8, ("write", "other", 1)),
+    ]
+    checked, decide = [], certificate.decide
+
+    def noting(prefix, *arguments, **options):
+        checked.append([one.call for one in prefix if one.outcome is Outcome.OK])
+        return decide(prefix, *arguments, **options)
+
+    monkeypatch.setattr(certificate, "decide", noting)
+    assert find_certificate(Records(history, {}, []), "cas-register", [wrong]).wrong == wrong
+    assert checked == [[3], [1]]

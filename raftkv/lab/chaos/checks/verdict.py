@@ -9,7 +9,6 @@ from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.registry import MODELS
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import Finding
-from raftkv.lab.workloads.timing import timed
 
 OPERATIONS = "operations"
 """Name of the check that each kind of operation succeeded at least once."""
@@ -82,12 +81,3 @@ def verdict_of(findings: Sequence[Finding], error: str, reasons: Sequence[str]) 
     if error:
         return RunVerdict.ERROR
     return RunVerdict.INCONCLUSIVE if reasons else RunVerdict.PASSED
-
-
-def with_times(verdict: Verdict, times: Sequence[float]) -> Verdict:
-    """Replace the event positions in a verdict's operations with times in seconds.
-
-    The operations also get back the process numbers that they had in the run.
-    """
-    anomalies = tuple(one._replace(operations=timed(one.operations, times)) for one in verdict.anomalies)
-    return verdict._replace(refused=timed(verdict.refused, times), anomalies=anomalies)

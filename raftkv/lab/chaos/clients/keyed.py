@@ -1,7 +1,6 @@
 """The clients of a user's system or node. A subclass says how an operation reaches a node."""
 
 import asyncio
-import json
 from abc import ABC, abstractmethod
 from collections import Counter, defaultdict, deque
 from collections.abc import Awaitable, Callable, Sequence
@@ -11,7 +10,7 @@ from math import inf
 from random import Random
 from typing import Generic, NamedTuple, TypeVar
 
-from raftkv.lab.chaos.checks.verdict import OPERATIONS, violation, with_times
+from raftkv.lab.chaos.checks.verdict import OPERATIONS, violation
 from raftkv.lab.chaos.clients.calls import Call, check_registers, history_lines, is_plainly_invalid
 from raftkv.lab.chaos.clients.generators import Generator, Key, Mix, Request, Source
 from raftkv.lab.chaos.clients.traffic import (
@@ -36,6 +35,7 @@ from raftkv.lab.checkers.report import CheckOptions, Report
 from raftkv.lab.checkers.verdict import Validity, Verdict
 from raftkv.lab.workloads.port import CAS, Finding
 from raftkv.lab.workloads.record import MAX_CLIENTS
+from raftkv.lab.workloads.timing import times_of, with_times
 
 CLIENTS_PER_NODE, MIN_CLIENTS = 2, 6
 """The default number of clients. Half of them write, and most anomalies need several writers."""
@@ -183,9 +183,7 @@ class KeyedClients(ABC, Generic[C]):
             return Finding(model, Verdict(Validity.VALID, steps=0), operations=0)
         lines, options = self._lines(), CheckOptions(custom=self.plan.model)
         self._report = report_text("\n".join(lines), f"history-{model}.jsonl", options, model)
-        _header, *events = lines
-        times = [json.loads(event)["time"] for event in events]
-        return Finding(model, with_times(self._report.examined.verdict, times), len(self.calls))
+        return Finding(model, with_times(self._report.examined.verdict, times_of(lines)), len(self.calls))
 
     def conclude(self, record: Record) -> None:
         """Add the operations, the history, its findings, and the report that pictures it to the record."""

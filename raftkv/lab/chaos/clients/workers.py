@@ -1,7 +1,6 @@
 """The clients of a system with etcd's API. Each sends one operation at a time to its node."""
 
 import asyncio
-import json
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from functools import partial
@@ -32,6 +31,7 @@ from raftkv.lab.workloads.port import (
     WrongAnswer,
 )
 from raftkv.lab.workloads.record import MAX_CLIENTS
+from raftkv.lab.workloads.timing import naming_clients
 from raftkv.text.values import plain
 
 MODEL = "answers"
@@ -147,12 +147,8 @@ class Workers:
         """Add the operations, each model's history, and the findings to the record."""
         changes, count = self.change_log(record), len(self.operations)
         record.operations = sorted(self.operations, key=lambda done: done.call)
-        # A client's process number grows by MAX_CLIENTS after each indeterminate operation. The header says
-        # this, so that the checkers' pictures name the clients as the report does.
-        record.histories = {
-            model: [json.dumps(json.loads(header) | {"process_stride": MAX_CLIENTS}), *events]
-            for model, (header, *events) in self.workload.histories(changes).items()
-        }
+        histories = self.workload.histories(changes)
+        record.histories = {model: naming_clients(lines) for model, lines in histories.items()}
         record.findings[:0] = [
             *self.workload.check(changes),
             _finding(MODEL, "wrong answer", self.anomalies, count),

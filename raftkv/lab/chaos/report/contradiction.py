@@ -10,6 +10,7 @@ from itertools import pairwise, takewhile
 from typing import NamedTuple
 
 from raftkv.lab.chaos.report.requests import key_name
+from raftkv.lab.checkers.bank import problem_of
 from raftkv.lab.checkers.elle.explanations import CycleAnomaly
 from raftkv.lab.checkers.elle.transactions import Cited, TransactionAnomaly, requested_steps
 from raftkv.lab.checkers.formats.records import BANK, COUNTER, SET, Records
@@ -48,11 +49,9 @@ def contradiction(records: Records, model: str, prefix: Prefix, times: Sequence[
     if model == Mutex.name:
         return _of_lock(wrong, history, duration)
     if model == BANK:
-        return _of_bank(wrong, history, records.header.get("total"))
+        return _of_bank(wrong, history, prefix.verdict.anomalies)
     anomaly = smallest_first(prefix.verdict.anomalies)[0]
-    # In the prefix, an open operation lacks its result. The position of its call identifies it.
-    by_call = {one.call: one for one in history}
-    named = [by_call[one.call] for one in anomaly.operations if one.call in by_call]
+    named = [one for one in anomaly.operations if one.call <= returned(wrong) and one != wrong]
     if model == SET:
         return _of_set(wrong, history, named)
     if model == COUNTER:
@@ -165,15 +164,14 @@ def _sum_of(adds: Sequence[Operation]) -> int:
     return sum(one.input[1] for one in adds)
 
 
-def _of_bank(wrong: Operation, history: Sequence[Operation], total: int | None) -> Contradiction:
+def _of_bank(wrong: Operation, history: Sequence[Operation], anomalies: Sequence[Anomaly]) -> Contradiction:
     """Tell the last right read, and the last transfers since then."""
     last_read, transfers = _since_last_read(wrong, history)
     # An indeterminate transfer may take effect at any time, but a recent one is far likelier to.
     recent = [one for one in transfers if _is_ok(one) or not last_read or one.call > last_read[0].call]
     possible = [one for one in recent if one.outcome is not Outcome.FAIL] or recent
-    found = sum(balance or 0 for _account, balance in output_of(wrong) or ())
-    remark = "" if total in (None, found) else f", a total of {found} instead of {total}"
-    return Contradiction([*last_read, *possible[-MAX_WRITES:]], remark)
+    problems = " and ".join(map(problem_of, anomalies))
+    return Contradiction([*last_read, *possible[-MAX_WRITES:]], f"; it {problems}")
 
 
 def _of_transactions(

@@ -14,13 +14,14 @@ from raftkv.lab.chaos.report.wording import (
     rule_lines,
     story_lines,
 )
+from raftkv.lab.checkers.formats.records import TRANSACTIONAL
 from raftkv.lab.checkers.formats.sources import read_text
 from raftkv.lab.checkers.history import NamedProcess, Operation
-from raftkv.lab.checkers.picture.page import evidence, first_wrong_answer
+from raftkv.lab.checkers.picture.page import anomaly_picture, evidence, first_wrong_answer
 from raftkv.lab.checkers.picture.svg import tag
 from raftkv.lab.checkers.registry import MODELS, report_text
 from raftkv.lab.checkers.report import CheckOptions
-from raftkv.lab.checkers.verdict import Validity
+from raftkv.lab.checkers.verdict import Validity, smallest_first
 from raftkv.lab.junit import Case, suite
 from raftkv.lab.workloads.port import Finding
 from raftkv.lab.workloads.record import client_name, unpadded
@@ -32,10 +33,8 @@ _RESULTS = {Validity.VALID: "", Validity.INVALID: "failure", Validity.UNKNOWN: "
 
 def write_reports(directory: Path, record: Record) -> None:
     """Write all three reports into a run directory."""
-    data, picture = document(record, directory), _history_picture(directory, record)
-    if picture and data["cycle"] and data["cycle"]["name"] in picture:
-        data["cycle"] = None  # the picture shows it
-    page = render(data).replace("<!--history-->", picture, 1)
+    picture = _history_picture(directory, record)
+    page = render(document(record, directory)).replace("<!--history-->", picture, 1)
     (directory / PAGE).write_text(page, encoding="ascii")
     found = {
         **summary(record),
@@ -77,25 +76,28 @@ def _case(finding: Finding, record: Record) -> Case:
 
 
 def _history_picture(directory: Path, record: Record) -> str:
-    """Return a section with the story's operations and, unless they are a certificate, the checker's picture.
+    """Return a section with the story's operations, and the checkers' pictures.
 
-    That is the picture of ``history check --html``, for the story's history or else the first invalid one.
+    Those are the anomalies of transactions, and the picture of ``history check --html`` for the story's
+    history or else the first invalid one. A certificate needs no further picture.
     """
     symptom, picture = record.symptom, ""
-    models = [one.model for one in record.findings if one.verdict.validity is Validity.INVALID]
+    verdicts = {one.model: one.verdict for one in record.findings if one.verdict.validity is Validity.INVALID}
+    models = list(verdicts)
     if symptom and symptom.operations:
         *others, wrong = map(_as_drawn, symptom.operations)
-        picture, models = (
-            first_wrong_answer(wrong, others, symptom.claim),
-            [] if symptom.claim else [symptom.model],
-        )
-    for model in models:
+        picture = first_wrong_answer(wrong, others, symptom.claim)
+        models = [] if symptom.claim else [symptom.model]
+    for model in (one for one in models if one not in TRANSACTIONAL):
         report, file = record.report, directory / f"{HISTORY}{model}.jsonl"
         if report is None and model in MODELS and file.is_file():
             report = report_text(read_text(file), file.name, CheckOptions(explain=True), model)
         if report is not None and report.examined.verdict.validity is Validity.INVALID:
             picture += evidence(report)
             break
+    for verdict in (verdicts[model] for model in TRANSACTIONAL if model in verdicts):
+        anomalies = verdict.anomalies[:1] if verdict.refused else smallest_first(verdict.anomalies)
+        picture += "".join(anomaly_picture(one.converted(_as_drawn)) for one in anomalies)
     return tag("section", picture, id="history", aria_label="The invalid history") if picture else ""
 
 

@@ -32,7 +32,7 @@ from raftkv.lab.checkers.etcd.lock import Hold, holds_of
 from raftkv.lab.checkers.formats.runs_jsonl import read_locks
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.prefixes import PREFIX_MODELS
-from raftkv.lab.checkers.verdict import Anomaly, Validity, smallest_first
+from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.workloads.lock import FENCED, UNFENCED
 from raftkv.lab.workloads.port import Finding
@@ -73,9 +73,6 @@ MAX_OPERATIONS = 400
 MAX_TEXT_CHARS = 4000
 MAX_LOG_LINES = 15
 SEARCHED_LOG_BYTES = 64 << 10
-MAX_CYCLE_LENGTH = 12
-CYCLES = ("G0", "G1c", "G-single", "G-nonadjacent", "G2")
-"""Name prefixes of the anomalies that are transaction cycles."""
 
 
 def document(record: Record, directory: Path) -> dict[str, Any]:
@@ -118,7 +115,6 @@ def document(record: Record, directory: Path) -> dict[str, Any]:
         "lanes": lanes(record.samples),
         "unavailable": record.figures.get("unavailable", []),
         "wrong": context,
-        "cycle": cycle(record.findings),
         "holds": overlapping_holds(_holds_of_broken_lock(record, directory), named),
         "files": [] if speaks_etcd(facts) else _files(directory),
     }
@@ -182,7 +178,7 @@ def _finding(finding: Finding, record: Record) -> dict[str, Any]:
     """Return a check's row on the page, with its reason and evidence as one text without repeats."""
     verdict = finding.verdict
     texts = [verdict.reason, *(f"{name}: {text}" for name, text in anomaly_texts(finding, MAX_TEXT_CHARS))]
-    texts += [f"could not be linearized: {operation_text(one)}" for one in verdict.refused[:10]]
+    texts += [f"could not be placed: {operation_text(one)}" for one in verdict.refused[:10]]
     text = "\n".join(dict.fromkeys(one for one in texts if one))
     return {
         "model": check_title(finding.model),
@@ -416,19 +412,6 @@ def overlapping_holds(holds: Sequence[Hold], named: Sequence[Operation]) -> dict
             for one in near[:MAX_OPERATIONS]
         ],
     }
-
-
-def cycle(findings: Iterable[Finding]) -> dict[str, Any] | None:
-    """Return the shortest transaction cycle that was found, or None."""
-    for anomaly in smallest_first(one for finding in findings for one in finding.verdict.anomalies):
-        if anomaly.name.startswith(CYCLES) and anomaly.operations:
-            return _cycle(anomaly)
-    return None
-
-
-def _cycle(anomaly: Anomaly) -> dict[str, Any]:
-    nodes = [operation_text(one) for one in anomaly.operations[:MAX_CYCLE_LENGTH]]
-    return {"name": anomaly.name, "text": anomaly.text, "nodes": nodes}
 
 
 def summary(record: Record) -> Mapping[str, Any]:

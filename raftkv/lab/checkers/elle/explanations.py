@@ -21,13 +21,14 @@ _ASSUMED = -1
 
 
 class CycleAnomaly(TransactionAnomaly):
-    """A cycle of transactions. ``reasons[i]`` says why ``operations[i]`` must precede the next one.
-
-    ``evidence`` are the further transactions that the reasons name, in the order of their labels.
-    """
+    """A cycle of transactions. ``reasons[i]`` says why ``operations[i]`` must precede the next one."""
 
     reasons: Sequence[str] = ()
-    evidence: Sequence[Operation] = ()
+
+    @property
+    def evidence(self) -> Sequence[Operation]:
+        """The further transactions that the reasons name, in the order of their labels."""
+        return self.listed[len(set(self.operations)) :]
 
 
 class Explanation:
@@ -43,15 +44,13 @@ class Explanation:
         """Return a cycle as an anomaly with a sentence for each of its edges."""
         # Transactions are labelled as they are first named. Naming the cycle first makes it T1, T2 and so on.
         conclusion = f"so each must come before the next: {self._arrows(cycle.numbers)}"
-        labels_in_cycle = len(self._labels.by_number)
         reasons = [
             self._sentence(number, edge) for number, edge in zip(cycle.numbers, cycle.edges, strict=True)
         ]
         plain = self._anomaly(cycle.name, [*reasons, conclusion])
         in_cycle = tuple(self._transactions.operations[number] for number in cycle.numbers)
         explained = CycleAnomaly(cycle.name, plain.text, in_cycle)
-        explained.reasons, explained.cited = reasons, self._cited
-        explained.evidence = plain.operations[labels_in_cycle:]  # named only by the reasons
+        vars(explained).update(vars(plain), reasons=reasons)
         return explained
 
     def of_search(self, name: str, search: WriteOrderSearch, proof: Conflict) -> Anomaly:
@@ -146,7 +145,7 @@ class Explanation:
         writer = self._labels.label(self._transactions.writers[edge.key][value_read])
         return f", which followed {writer}'s write of {show(value_read)}, as assumed"
 
-    def _anomaly(self, name: str, lines: list[str]) -> Anomaly:
+    def _anomaly(self, name: str, lines: list[str]) -> TransactionAnomaly:
         """Return an anomaly that lists the labelled transactions, and then has these lines.
 
         An indeterminate transaction may never have happened, so a reader of its writes is listed too.

@@ -7,13 +7,13 @@ successful one repeats the steps, with the result in each read: a tuple of eleme
 The index treats a register as a list that keeps only its last element.
 """
 
-from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from typing import Any, NamedTuple
 
-from raftkv.lab.checkers.history import HistoryError, Operation, Outcome
+from raftkv.lab.checkers.history import NEVER, HistoryError, Operation, Outcome, returned
 from raftkv.lab.checkers.values import show, show_name
-from raftkv.lab.checkers.verdict import Anomaly
+from raftkv.lab.checkers.verdict import Anomaly, output_of
 
 APPEND, WRITE = "append", "write"
 
@@ -25,9 +25,22 @@ Cited = Mapping[Hashable, Collection[Hashable]]
 
 
 class TransactionAnomaly(Anomaly):
-    """An anomaly of transactions, with the keys and elements that its text has ``cited``."""
+    """An anomaly whose text has ``listed`` transactions as T1, T2 and so on, and then ``sentences``.
 
+    ``cited`` are the keys and elements that the sentences speak of.
+    """
+
+    listed: Sequence[Operation] = ()
+    sentences: Sequence[str] = ()
     cited: Cited = {}
+
+    def converted(self, convert: Callable[[Operation], Operation]) -> Anomaly:
+        """See ``Anomaly``. The text lists the new forms, under the processes that its sentences name."""
+        named = [convert(one)._replace(process=one.process) for one in self.listed]
+        text = anomaly(self.name, self.sentences, named, self.cited).text
+        found = type(self)(self.name, text, tuple(map(convert, self.operations)))
+        vars(found).update(vars(self), listed=named)
+        return found
 
 
 class Read(NamedTuple):
@@ -238,11 +251,31 @@ def participants(transactions: Transactions) -> list[bool]:
     return took_part
 
 
-def anomaly(name: str, sentences: Sequence[str], operations: Sequence[Operation], cited: Cited) -> Anomaly:
+def read_before_their_call(history: Sequence[Operation]) -> list[Operation]:
+    """Return the transactions with a write that a read had returned before they were called."""
+    first_seen: dict[tuple[Hashable, Hashable], float] = {}
+    for one in sorted(history, key=returned):
+        for verb, key, value in output_of(one) if one.outcome is Outcome.OK else ():
+            if verb == "r":
+                for element in value if isinstance(value, tuple) else (value,):
+                    first_seen.setdefault((key, element), returned(one))
+    return [
+        one
+        for one in history
+        if any(
+            verb != "r" and first_seen.get((key, element), NEVER) < one.call
+            for verb, key, element in requested_steps(one)
+        )
+    ]
+
+
+def anomaly(
+    name: str, sentences: Sequence[str], operations: Sequence[Operation], cited: Cited
+) -> TransactionAnomaly:
     """Return an anomaly whose text first lists its transactions as T1, T2 and so on, then the sentences."""
     lines = [f"T{number} is {describe_transaction(one, cited)}" for number, one in enumerate(operations, 1)]
     found = TransactionAnomaly(name, "\n".join([*lines, *sentences]), tuple(operations))
-    found.cited = cited
+    found.listed, found.sentences, found.cited = operations, sentences, cited
     return found
 
 
@@ -262,10 +295,10 @@ def describe_transaction(operation: Operation, cited: Cited) -> str:
     answered = operation.outcome is Outcome.OK
     steps: Any = operation.output if answered else requested_steps(operation)
     words = describe_steps(steps, cited, answered=answered)
-    end = f"answered at {operation.returned}" if answered else "never answered"
+    end = f"answered at {round(returned(operation), 6)}" if answered else "never answered"
     if operation.outcome is Outcome.FAIL:
         end = "failed"
-    return f"process {operation.process}: {words}; called at {operation.call}, {end}"
+    return f"process {operation.process}: {words}; called at {round(operation.call, 6)}, {end}"
 
 
 def describe_steps(steps: Iterable[Step], cited: Cited, *, answered: bool) -> str:

@@ -82,9 +82,15 @@ def evidence(report: Report) -> str:
         if not shown:
             return ""
         return text("h2", title) + PictureTimeline(shown, order={}, wrong=()).draw(title)
+    if verdict.anomalies and verdict.refused:
+        (first, *others), [wrong] = verdict.anomalies, verdict.refused
+        heading = f"The first wrong answer: process {wrong.process}: {_sentence_label(wrong)}"
+        parts = [text("p", heading), anomaly_picture(first, report.history)]
+        parts += [text("p", "Elsewhere in the history:")] if others else []
+        return "".join([*parts, *(anomaly_picture(one, report.history) for one in others)])
     if verdict.anomalies:
         anomalies = smallest_first(verdict.anomalies) if report.model in PREFIX_MODELS else verdict.anomalies
-        return "".join(part for one in anomalies for part in _anomaly(one, report.history))
+        return "".join(anomaly_picture(one, report.history) for one in anomalies)
     if certificate := report.certificate:
         wrong = certificate.wrong
         history = [one for one in report.history if report.model == "mvcc-kv" or one.key == wrong.key]
@@ -103,7 +109,7 @@ def first_wrong_answer(wrong: Operation, others: Sequence[Operation], claim: str
         text("h2", title)
         + text("p", f"Process {wrong.process}: {_sentence_label(wrong)}")
         + timeline.draw(title, max(1, min(MAX_SCALE, CLOSE_UP_WIDTH / timeline.width)))
-        + text("p", f"{legend} {claim.capitalize()}." if claim else legend)
+        + text("p", f"{legend} {claim[0].upper()}{claim[1:]}." if claim else legend)
     )
 
 
@@ -183,8 +189,12 @@ def _context(history: Sequence[Operation], order: dict[Operation, int], wrong: S
     return tag("details", text("summary", title), PictureTimeline(nearest, order, wrong).draw(title))
 
 
-def _anomaly(anomaly: Anomaly, history: Sequence[Operation]) -> Iterator[str]:
-    """Yield an anomaly's heading, picture and text, and the operations around it."""
+def anomaly_picture(anomaly: Anomaly, history: Sequence[Operation] = ()) -> str:
+    """Return an anomaly's heading, picture and text, and the operations of ``history`` around it."""
+    return "".join(_anomaly(anomaly)) + _context(history, {}, anomaly.operations)
+
+
+def _anomaly(anomaly: Anomaly) -> Iterator[str]:
     if isinstance(anomaly, CycleAnomaly):
         yield text("h2", f"{anomaly.name}: each transaction must come before the next")
         yield _cycle(anomaly)
@@ -200,7 +210,6 @@ def _anomaly(anomaly: Anomaly, history: Sequence[Operation]) -> Iterator[str]:
             yield timeline.draw(f"The operations of the anomaly {anomaly.name}")
         is_proof = isinstance(anomaly, TransactionAnomaly)  # its conclusion comes last
         yield text("pre", anomaly.text if is_proof else shortened(anomaly.text, MAX_TEXT_CHARS))
-    yield _context(history, {}, anomaly.operations)
 
 
 def _cycle(cycle: CycleAnomaly) -> str:

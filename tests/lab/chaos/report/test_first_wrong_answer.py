@@ -6,6 +6,7 @@ from random import Random
 import pytest
 
 from raftkv.cli.lab.chaos import verdict_lines
+from raftkv.cli.main import main
 from raftkv.lab.chaos.clients.calls import Call, history_lines
 from raftkv.lab.chaos.clients.generators import Mix, Source
 from raftkv.lab.chaos.interface import FaultRecord
@@ -215,7 +216,7 @@ def test_the_recorded_finding_names_the_storys_wrong_answer(check, tmp_path):
 def test_the_claim_follows_the_answers_and_an_instant_is_no_span(check):
     *_, wrong, claim, faults = check("cas-register", [call(1, 2, "read", None, 5)]).facts["story"]
     assert "wrong answer" in wrong
-    assert claim == "this answer is wrong, whatever the other requests did"
+    assert claim == "no request could have written 5 by then"
     assert faults == "no fault was active at 2.0 s"
 
 
@@ -309,8 +310,22 @@ def test_a_bank_tells_the_transfers_since_the_last_right_read(check):
     assert told(check("bank", calls, total=10)) == [
         "1.0 s  c1 asks n1 to read all accounts: a has 5, b has 5",
         "2.0 s  c2 asks n2 to transfer 3 from a to b: ok",
-        "3.0 s  wrong answer: c3 asks n3 to read all accounts: a has 2, b has 5, a total of 7 instead of 10",
+        "3.0 s  wrong answer: c3 asks n3 to read all accounts: a has 2, b has 5;"
+        " it saw a total of 7 instead of 10",
     ]
+
+
+@pytest.mark.parametrize(
+    ("balances", "remark"),
+    [
+        ({"a": -1, "b": 11}, "it saw -1 in account a"),
+        ({"a": 10}, "it saw no balance of account b"),
+        ({"a": 5, "b": 5, "c": 0}, "it saw account c, which does not exist"),
+    ],
+)
+def test_a_banks_read_with_the_right_total_says_what_is_wrong(balances, remark, check):
+    [line] = told(check("bank", [call(1, 1, "read", None, balances)], total=10, accounts=["a", "b"]))
+    assert line.endswith(remark)
 
 
 def test_an_answer_that_the_runs_level_allows_is_not_wrong(check):
@@ -453,3 +468,68 @@ def test_a_stale_read_is_not_blamed_at_a_level_that_allows_it(check):
     lines = told(check("list-append", calls, consistency="serializable"))
     assert len(lines) == 4
     assert lines[-1] == "4.0 s  wrong answer: c1 asks n1 to read x, read y: ok, x is [], y is [1]"
+
+
+def stale_read_then_smaller_anomalies(model):
+    """The read at 4 s is stale. Later, a cycle of its kind is shorter, and a read has a value of nobody."""
+    verb, seen = ("append", lambda *values: list(values)) if model == "list-append" else ("w", last_of)
+    return [
+        txn(1, 1, (verb, "x", 1), until=5),
+        txn(2, 2, ("r", "x", seen(1))),
+        txn(3, 4, ("r", "x", seen())),
+        txn(1, 6, (verb, "y", 1)),
+        txn(2, 7, ("r", "y", seen())),
+        txn(4, 8, ("r", "z", seen(9))),
+    ]
+
+
+def last_of(*values):
+    return values[-1] if values else None
+
+
+@pytest.mark.parametrize("model", ["list-append", "rw-register"])
+def test_the_evidence_on_transactions_ends_with_the_storys_wrong_answer(model, check, tmp_path):
+    record = check(model, stale_read_then_smaller_anomalies(model))
+    assert "4.0 s  wrong answer: c3" in told(record)[-2]
+    finding = json.loads((tmp_path / "report.json").read_text())["findings"][0]
+    assert [one["returned"] for one in finding["refused"]] == [record.symptom.end]
+    first, other = finding["anomalies"]
+    assert sorted(one["call"] for one in first["operations"]) == [1, 2, 4]
+    assert other["name"] == "garbage-read"
+    summary = "\n".join(verdict_lines(record, tmp_path))
+    assert "process c1: " in summary and "called at 1.0, answered at 5.0" in summary
+    picture = (tmp_path / "report.html").read_text().partition('<section id="history"')[2]
+    for text in (summary, picture.partition("</section>")[0]):
+        assert "read x" in text and "read y" not in text and "read z" not in text
+
+
+@pytest.mark.parametrize("model", ["list-append", "rw-register"])
+def test_history_check_names_the_storys_wrong_transaction(model, check, tmp_path, capsys):
+    check(model, stale_read_then_smaller_anomalies(model))
+    command = ["history", "check", str(tmp_path / f"history-{model}.jsonl")]
+    assert main([*command, "--json"]) == 1
+    found = json.loads(capsys.readouterr().out)
+    [wrong], (first, other) = found["refused"], found["anomalies"]
+    assert wrong["process"] == "c3" and wrong in first["operations"]
+    assert all(one["outcome"] == "ok" for one in first["operations"])
+    assert other["name"] == "garbage-read"
+    assert main([*command, "--html", str(tmp_path / "why.html")]) == 1
+    text, page = capsys.readouterr().out, (tmp_path / "why.html").read_text()
+    assert "the first wrong answer: process c3" in text and "The first wrong answer: process c3" in page
+    assert text.index("read x") < text.index("elsewhere in the history") < text.index("read z")
+    assert page.index("read x") < page.index("Elsewhere in the history") < page.index("read z")
+
+
+def test_a_read_of_a_later_write_is_wrong_only_at_a_level_that_forbids_it(check):
+    calls = [txn(1, 1, ("r", "x", [1])), txn(2, 2, ("append", "x", 1)), txn(3, 3, ("r", "y", [9]))]
+    assert "wrong answer: c3" in told(check("list-append", calls, consistency="serializable"))[-1]
+    record = check("list-append", calls)
+    assert "wrong answer: c1" in told(record)[-1]
+    assert record.findings[0].verdict.anomalies[0].name == "G1c-realtime"
+
+
+def test_a_retry_of_an_append_that_fails_late_does_not_get_a_history_refused(check, tmp_path):
+    first = txn(1, 1, ("append", "x", 1), outcome=FAILED, until=9)
+    record = check("list-append", [first, txn(2, 2, ("append", "x", 1)), txn(3, 3, ("r", "x", []))])
+    assert "notes" not in record.facts
+    assert main(["history", "check", str(tmp_path / "history-list-append.jsonl")]) == 1

@@ -15,13 +15,14 @@ from raftkv.lab.chaos.report import wording
 from raftkv.lab.chaos.report.page import render
 from raftkv.lab.chaos.report.report import junit, write_reports
 from raftkv.lab.chaos.report.report_data import document, lanes, latency_points, quantile, series
+from raftkv.lab.chaos.report.story import story
 from raftkv.lab.checkers import Change, WatchRun, WatchStream, check_watches
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.verdict import Validity, Verdict
 from raftkv.lab.workloads.port import Finding
 from raftkv.lab.workloads.record import operation_text
 from raftkv.platform import console
-from tests.lab.chaos.records import EVIL, a_broken_lock_record, a_failed_record, a_record
+from tests.lab.chaos.records import EVIL, a_broken_lock_record, a_failed_record, a_record, a_stale_read_record
 
 
 class Page(HTMLParser):
@@ -109,11 +110,12 @@ def test_violating_watch_is_shown_in_context() -> None:
     assert len(wrong["operations"]) > 1
 
 
-def test_a_cycle_is_shown_with_its_transactions() -> None:
-    _, found = page_of(a_failed_record())
-    assert found["cycle"]["name"] == "G-single"
-    assert len(found["cycle"]["nodes"]) == 2
-    assert page_of(a_record())[1]["cycle"] is None
+def test_an_anomaly_of_transactions_is_drawn_beside_the_story_of_another_model(tmp_path: Path) -> None:
+    record = a_stale_read_record()
+    story(record)
+    write_reports(tmp_path, record)
+    picture = (tmp_path / "report.html").read_text().partition('<section id="history"')[2]
+    assert picture.index("The first wrong answer") < picture.index("<h2>G-single</h2>")
 
 
 def test_each_second_has_its_counts_and_latencies() -> None:

@@ -19,17 +19,15 @@ The data is a JSON document. Times are seconds since the clients started, and la
       "lanes": [{"name", "stretches": [[begin, end, role, term], ...]}, ...],    term 0: not known
       "unavailable": [[begin, end], ...],
       "files": [{"title", "path", "text"}, ...],        links into the run directory, each with an excerpt
-      "wrong": {...} or null, "cycle": {...} or null,
+      "wrong": {...} or null,
       "holds": {...} or null                            optional
     }
 
 The page shows the verdict "weak" as "inconclusive". ``wrong`` is the context of the first violation:
 ``title``, ``text``, ``begin``, ``end``, ``rows`` (one name per process) and ``operations``, each with
 ``row``, ``call``, ``returned`` (null if it never did), ``text``, ``outcome`` and ``wrong`` (whether the
-finding names it). ``cycle`` is a transaction cycle: ``name``, ``text`` and ``nodes`` (one text per
-transaction, each preceding the next, and the last preceding the first). ``holds`` shows a broken lock:
-``begin``, ``end`` and ``holds``, each with ``client``, ``token``, ``begin`` and ``end``. The first two
-overlap.
+finding names it). ``holds`` shows a broken lock: ``begin``, ``end`` and ``holds``, each with ``client``,
+``token``, ``begin`` and ``end``. The first two overlap.
 """
 
 from typing import Any

@@ -294,42 +294,10 @@ function paintWrong() {
   }
 }
 
-// ---------------------------------------------------------------- transaction cycle
-
-function paintCycle() {
-  const found = run.cycle;
-  if (!found) return;
-  at("cycle-section").hidden = false;
-  at("cycle-title").textContent = `${found.name}: a cycle of transactions`;
-  at("cycle-text").textContent = found.text;
-  at("cycle-nodes").replaceChildren(...found.nodes.map((text) => html("li", text)));
-  const svg = at("cycle"), size = found.nodes.length, radius = 60 + 8 * size, wide = 2 * radius + 90;
-  svg.setAttribute("viewBox", `0 0 ${wide} ${wide}`);
-  svg.setAttribute("height", Math.min(wide, 420));
-  const middle = wide / 2;
-  const spot = (i) => {
-    const angle = (2 * Math.PI * i) / size - Math.PI / 2;
-    return [middle + radius * Math.cos(angle), middle + radius * Math.sin(angle)];
-  };
-  svg.replaceChildren();
-  for (let i = 0; i < size; i++) {
-    const [x1, y1] = spot(i), [x2, y2] = spot((i + 1) % size), long = Math.hypot(x2 - x1, y2 - y1) || 1;
-    const ux = (x2 - x1) / long, uy = (y2 - y1) / long, bend = size === 2 ? 24 : 0;
-    const [ax, ay, bx, by] = [x1 + ux * 18, y1 + uy * 18, x2 - ux * 18, y2 - uy * 18];
-    svg.append(draw("path", { d: `M${ax} ${ay}Q${(ax + bx) / 2 - uy * bend} ${(ay + by) / 2 + ux * bend} ${bx} ${by}`, class: "arrow" }));
-    svg.append(draw("path", { d: `M${bx} ${by}l${-ux * 9 - uy * 5} ${-uy * 9 + ux * 5}l${uy * 10} ${-ux * 10}z`, class: "head" }));
-  }
-  found.nodes.forEach((text, i) => {
-    const [cx, cy] = spot(i);
-    svg.append(draw("circle", { cx, cy, r: 16, class: "node" }, undefined, text), draw("text", { x: cx, y: cy + 4, class: "middle name" }, `T${i + 1}`));
-  });
-}
-
 function paintAll() {
   paint();
   paintHolds();
   paintWrong();
-  paintCycle();
 }
 
 window.addEventListener("resize", paintAll);
