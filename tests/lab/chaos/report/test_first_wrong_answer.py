@@ -520,6 +520,16 @@ def test_history_check_names_the_storys_wrong_transaction(model, check, tmp_path
     assert page.index("read x") < page.index("Elsewhere in the history") < page.index("read z")
 
 
+def test_the_first_anomaly_is_among_the_kinds_although_a_graver_one_hides_it(check, tmp_path, capsys):
+    calls, *_ = STORIES["list-append: stale"]  # a later read has a duplicate
+    check("list-append", calls)
+    main(["history", "check", "--json", str(tmp_path / "history-list-append.jsonl")])
+    found = json.loads(capsys.readouterr().out)
+    names = [one["name"] for one in found["anomalies"]]
+    assert names[0] == "G-single-realtime" and sorted(names) == found["anomaly_types"]
+    assert all(name in found["reason"] for name in names)
+
+
 def test_a_read_of_a_later_write_is_wrong_only_at_a_level_that_forbids_it(check):
     calls = [txn(1, 1, ("r", "x", [1])), txn(2, 2, ("append", "x", 1)), txn(3, 3, ("r", "y", [9]))]
     assert "wrong answer: c3" in told(check("list-append", calls, consistency="serializable"))[-1]
