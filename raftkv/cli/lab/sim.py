@@ -36,6 +36,8 @@ from raftkv.lab.sim.search.campaign import Job, Totals, local_executor, run_seed
 from raftkv.lab.sim.search.tiers import DEFAULT, DEFAULT_SEED_COUNT, Tier
 from raftkv.platform import console
 from raftkv.text.files import decode
+from raftkv.viewer import Document, render
+from raftkv.viewer.text import failure_logs
 
 MAX_DETAIL_CHARS = 600
 """A failure's detail is truncated to this many characters."""
@@ -218,82 +220,57 @@ def _replay(arguments: argparse.Namespace) -> int:
     job = _job(arguments)
     lacks_core = "--core" in _missing_origin(arguments.target, job)
     with _naming_file(arguments.target):
-        if _is_core_only(arguments.target, job):
-            return _replay_schedule(arguments, job, lacks_core=lacks_core)
-        scenario = _scenario(arguments.target, job)
-        result = _run_once(scenario, job, arguments.html)
-    if result.passed and lacks_core:
-        return _print_inconclusive(result, arguments)
+        is_core_only = _is_core_only(arguments.target, job)
+        result, document = (_replay_schedule if is_core_only else _replay_scenario)(arguments, job)
+    if document and arguments.html is not None:
+        Path(arguments.html).write_text(render(document), encoding="ascii")
+        print_stderr(f"wrote {arguments.html}")
+    is_inconclusive = result.passed and lacks_core  # the script did not run on the core that it came from
     if arguments.json:
-        print(json.dumps({**_as_object(result), **_run_details(result)}))
+        verdict = {"verdict": "inconclusive"} if is_inconclusive else {}
+        print(json.dumps({**_as_object(result), **_run_details(result), **verdict}))
+    elif is_inconclusive:
+        print(f"{arguments.target} is inconclusive: no check failed, but only raftkv's own core was tested")
     elif result.passed:
-        print(f"{arguments.target} passed: digest {result.digest}, {result.completed} operations completed")
+        work = "core only" if is_core_only else f"{result.completed} operations completed"
+        print(f"{arguments.target} passed: digest {result.digest}, {work}")
         print_note(result)
-        if not arguments.target.isdecimal():
+        if not is_core_only and not arguments.target.isdecimal():
             _print_idle_faults(result)
     else:
         print_failure(result, arguments.target, job)
-        if result.check.startswith("rule "):
-            _print_logs(scenario, job)
+        # A core that is not deterministic may have passed when it ran again for the timeline.
+        if document and document["failure"] is not None and _shows_logs(result, arguments):
+            print("\n".join(f"  {line}" for line in failure_logs(document)))
+    if is_inconclusive:
+        return Exit.UNKNOWN
     return Exit.OK if result.passed else Exit.FAILED
 
 
-def _print_inconclusive(result: Result, arguments: argparse.Namespace) -> int:
-    """Report a script that found no failure, but did not run on the core that it came from."""
-    if arguments.json:
-        print(json.dumps({**_as_object(result), **_run_details(result), "verdict": "inconclusive"}))
-    else:
-        print(f"{arguments.target} is inconclusive: no check failed, but only raftkv's own core was tested")
-    return Exit.UNKNOWN
+def _shows_logs(result: Result, arguments: argparse.Namespace) -> bool:
+    """Return whether the report has the members' logs at the failure. They come from a timeline."""
+    return result.check.startswith("rule ") and not arguments.json
 
 
-def _replay_schedule(arguments: argparse.Namespace, job: Job, *, lacks_core: bool) -> int:
-    """Replay a seed of the core tier, or a schedule file."""
+def _replay_schedule(arguments: argparse.Namespace, job: Job) -> tuple[Result, Document | None]:
+    """Replay a seed of the core tier, or a schedule file. Also return its timeline, if one is needed."""
+    from raftkv.lab.sim.report.script_timeline import record_schedule
+
     result, commands = _run_schedule(arguments.target, job)
-    logs: list[str] = []
-    if arguments.html is not None or (result.check.startswith("rule ") and not arguments.json):
-        from raftkv.lab.sim.report.script_timeline import record_schedule
-        from raftkv.viewer import render
-        from raftkv.viewer.text import failure_logs
-
-        document = record_schedule(commands, core_named(job.core), arguments.target)
-        logs = list(failure_logs(document)) if document["failure"] is not None else []
-        if arguments.html is not None:
-            Path(arguments.html).write_text(render(document), encoding="ascii")
-            print_stderr(f"wrote {arguments.html}")
-    if result.passed and lacks_core:
-        return _print_inconclusive(result, arguments)
-    if arguments.json:
-        print(json.dumps({**_as_object(result), **_run_details(result)}))
-    elif result.passed:
-        print(f"{arguments.target} passed: digest {result.digest}, core only")
-        print_note(result)
-    else:
-        print_failure(result, arguments.target, job)
-        for line in logs:
-            print(f"  {line}")
-    return Exit.OK if result.passed else Exit.FAILED
+    if arguments.html is None and not _shows_logs(result, arguments):
+        return result, None
+    return result, record_schedule(commands, core_named(job.core), arguments.target)
 
 
-def _run_once(scenario: Scenario, job: Job, page: str | None) -> Result:
-    """Run a scenario, and write its HTML timeline to ``page`` if that is given."""
-    if page is None:
-        return run_scenario(scenario, core_named(job.core))
-    from raftkv.lab.sim.report.timeline import write_page
-
-    result = write_page(scenario, Path(page), core_named(job.core))
-    print_stderr(f"wrote {page}")
-    return result
-
-
-def _print_logs(scenario: Scenario, job: Job) -> None:
-    """Run a failing scenario again with a timeline, and print the logs at its violation."""
+def _replay_scenario(arguments: argparse.Namespace, job: Job) -> tuple[Result, Document | None]:
+    """Replay any other seed or script. Also return its timeline, if one is needed."""
     from raftkv.lab.sim.report.timeline import record_timeline
-    from raftkv.viewer.text import failure_logs
 
-    _, document = record_timeline(scenario, core_named(job.core))
-    if document["failure"] is not None:  # a core that is not deterministic may pass the second time
-        print("\n".join(f"  {line}" for line in failure_logs(document)))
+    scenario, make = _scenario(arguments.target, job), core_named(job.core)
+    if arguments.html is not None:
+        return record_timeline(scenario, make)
+    result = run_scenario(scenario, make)
+    return result, record_timeline(scenario, make)[1] if _shows_logs(result, arguments) else None
 
 
 def _run_details(result: Result) -> dict[str, Any]:

@@ -11,9 +11,11 @@ from typing import NamedTuple
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.errors import ChaosError
+from raftkv.lab.chaos.interface import cancel_all
 from raftkv.lab.chaos.systems.etcd.build import make_system
 from raftkv.lab.chaos.systems.etcd.cluster import Cluster
 from raftkv.lab.chaos.systems.etcd.ports import HttpPort
+from raftkv.lab.chaos.systems.proxied import agree
 from raftkv.schema.kv import PutRequest
 
 NODES = 3
@@ -97,10 +99,8 @@ async def _settled(cluster: Cluster) -> str:
     """Wait until all nodes follow one leader, and return its name."""
     deadline = asyncio.get_running_loop().time() + TIMEOUT_SECONDS
     while asyncio.get_running_loop().time() < deadline:
-        states = await cluster.poll()
-        leaders = {state.leader for state in states}
-        if len(leaders) == 1 and "" not in leaders and all(state.role for state in states):
-            return leaders.pop()
+        if agree(states := await cluster.poll()):
+            return states[0].leader
         await asyncio.sleep(0.1)
     raise ChaosError(f"{cluster.name}: the nodes did not agree on a leader")
 
@@ -119,9 +119,7 @@ async def _first_write(ports: Sequence[HttpPort]) -> float:
             if done:  # a write has failed quickly; keep the pace
                 await asyncio.sleep(WRITE_INTERVAL_SECONDS)
     finally:
-        for task in in_flight:
-            task.cancel()
-        await asyncio.gather(*in_flight, return_exceptions=True)
+        await cancel_all(in_flight)
 
 
 async def _write(port: HttpPort) -> bool:

@@ -2,7 +2,7 @@
 
 import asyncio
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
 from enum import StrEnum
 from pathlib import Path
 from random import Random
@@ -185,10 +185,7 @@ class System(ABC):
 
     async def cancel_tasks(self) -> None:
         """Cancel the background work of all faults at the end of a run, without healing anything."""
-        tasks = list(self._tasks)
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(list(self._tasks))
 
     # ---------------------------------------------------------------- processes
 
@@ -260,6 +257,13 @@ class ChaosFault(Protocol):
     async def end(self) -> Sequence[Effect]:
         """Undo the fault, whatever state the nodes are in, and return its effects. Raises ``FaultFailed``."""
         ...
+
+
+async def cancel_all(tasks: Collection[asyncio.Future[Any]]) -> None:
+    """Cancel tasks and wait for them. Their exceptions are dropped."""
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
 
 
 async def cancel_and_wait(task: asyncio.Task[None]) -> None:

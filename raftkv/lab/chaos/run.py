@@ -14,7 +14,7 @@ from raftkv.lab.chaos.clients.traffic import Traffic, together
 from raftkv.lab.chaos.ending import DEAD_SECONDS, Ending
 from raftkv.lab.chaos.errors import ChaosError, ChaosViolation
 from raftkv.lab.chaos.fault_log import FaultLog
-from raftkv.lab.chaos.interface import System
+from raftkv.lab.chaos.interface import System, cancel_all
 from raftkv.lab.chaos.record import Facts, Record, RunVerdict, Sample
 from raftkv.lab.chaos.report.report import write_reports
 from raftkv.lab.chaos.report.run_dir import write_run_directory
@@ -306,9 +306,7 @@ async def _first_of(*works: Coroutine[Any, Any, None]) -> None:
         for task in done:
             task.result()
     finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(tasks)
 
 
 @asynccontextmanager
@@ -332,5 +330,4 @@ async def _in_background(work: Callable[[], Awaitable[None]]) -> AsyncIterator[N
             raise ChaosError(f"internal error in the harness: {plain(broken[0])}") from broken[0]
         raise
     finally:
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)
+        await cancel_all([task])

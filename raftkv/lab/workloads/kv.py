@@ -6,10 +6,11 @@ from random import Random
 from typing import Any
 
 from raftkv.lab.checkers.formats.history_jsonl import write_history
+from raftkv.lab.checkers.formats.runs_jsonl import prefix_end
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.linearizability.mvcc_kv import Kv, MvccKv, branch_of
 from raftkv.lab.workloads.kv_checks import PastRead, judge, with_others
-from raftkv.lab.workloads.messages import clear, end_of, found_in, get, put, revision_of, txn, unchanged
+from raftkv.lab.workloads.messages import clear, found_in, get, put, revision_of, txn, unchanged
 from raftkv.lab.workloads.port import (
     CAS,
     DELETE,
@@ -75,7 +76,7 @@ WEIGHTS = {
 
 def _range_of(keys: Sequence[str]) -> RangeRequest:
     """Return a range over all keys that start with the same letter as one of ``keys``, or one between."""
-    return RangeRequest(key=min(keys)[0].encode(), range_end=end_of(max(keys)[0].encode()))
+    return RangeRequest(key=min(keys)[0].encode(), range_end=prefix_end(max(keys)[0].encode()))
 
 
 class Session(Recorder):

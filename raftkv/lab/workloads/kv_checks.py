@@ -20,8 +20,6 @@ from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import ChangeHistory
 from raftkv.text.values import plain
 
-MAX_CHECK_STEPS = 2_000_000
-
 EXACTLY_ONCE = "exactly once"
 
 Writes = Mapping[int, set[Write]]
@@ -52,10 +50,10 @@ def judge(
     """
     model = MvccKv(initial_revision)
     if truth is None:
-        return check(history, model, max_steps=MAX_CHECK_STEPS)
+        return check(history, model)
     known = with_others(history, truth, owns, initial_revision)
     writes = writes_of(truth, owns)
-    verdict = check(patch_history(known, writes), model, max_steps=MAX_CHECK_STEPS)
+    verdict = check(patch_history(known, writes), model)
     if verdict.validity is not Validity.VALID:
         return verdict
     found = durability(history, writes) or exactly_once(history, writes) or past_reads(past, truth)

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Any, TypeVar
 
 from raftkv.errors import RaftKvError
+from raftkv.lab.checkers.formats.runs_jsonl import prefix_end
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.workloads.port import Port, WrongAnswer
 from raftkv.schema.kv import (
@@ -43,7 +44,7 @@ def get(key: str) -> RangeRequest:
 
 def get_all(prefix: str) -> RangeRequest:
     """Read all keys that begin with ``prefix``."""
-    return RangeRequest(key=prefix.encode(), range_end=end_of(prefix.encode()))
+    return RangeRequest(key=prefix.encode(), range_end=prefix_end(prefix.encode()))
 
 
 def put(key: str, value: str, lease: int = 0) -> PutRequest:
@@ -59,13 +60,8 @@ async def clear(port: Port, prefix: str) -> int:
     found = await port.call(get_all(prefix))
     if expect_type(RangeResponse, found).kvs:
         start = prefix.encode()
-        found = await port.call(DeleteRangeRequest(key=start, range_end=end_of(start)))
+        found = await port.call(DeleteRangeRequest(key=start, range_end=prefix_end(start)))
     return revision_of(found)
-
-
-def end_of(prefix: bytes) -> bytes:
-    """Return the ``range_end`` for a prefix whose last byte is below 255."""
-    return prefix[:-1] + bytes([prefix[-1] + 1])
 
 
 def txn(compares: Sequence[Compare], then: Sequence[TxnPart], orelse: Sequence[TxnPart] = ()) -> TxnRequest:

@@ -15,7 +15,7 @@ from raftkv.lab.checkers.history import NEVER, Operation, Outcome
 from raftkv.lab.checkers.linearizability.check import check
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
-from raftkv.lab.workloads.kv_checks import MAX_CHECK_STEPS, text
+from raftkv.lab.workloads.kv_checks import text
 from raftkv.lab.workloads.messages import absent, clear, get, has_value, put, txn
 from raftkv.lab.workloads.port import CAS, READ, ChangeHistory, Finding, OperationWords, Port, WrongAnswer
 from raftkv.lab.workloads.record import BaseWorkload, Recorder, Request, unknown_operation, weighted
@@ -181,10 +181,10 @@ class RegisterWorkload(BaseWorkload[RegisterClient]):
 def _verdict(history: Sequence[Operation], truth: ChangeHistory | None) -> Verdict:
     """Check a history, first trying the change log's order, which needs no search."""
     if truth is not None:
-        verdict = check(narrowed(history, truth), CasRegister(), max_steps=MAX_CHECK_STEPS)
+        verdict = check(narrowed(history, truth), CasRegister())
         if verdict.validity is Validity.VALID:
             return verdict
-    return check(history, CasRegister(), max_steps=MAX_CHECK_STEPS)
+    return check(history, CasRegister())
 
 
 class _Placed(NamedTuple):

@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.checkers.etcd.watch import WatchEvent, WatchReply, WatchRun, WatchStream, check_watches
-from raftkv.lab.checkers.formats.runs_jsonl import write_watches
+from raftkv.lab.checkers.formats.runs_jsonl import prefix_end, write_watches
 from raftkv.lab.checkers.history import Outcome
-from raftkv.lab.workloads.messages import answers_of, clear, end_of, put, revision_of, txn
+from raftkv.lab.workloads.messages import answers_of, clear, put, revision_of, txn
 from raftkv.lab.workloads.port import (
     ChangeHistory,
     Finding,
@@ -81,7 +81,7 @@ class Range(NamedTuple):
     def of(word: str) -> "Range":
         """Parse a key, or a prefix followed by a star."""
         key = word.removesuffix("*").encode()
-        return Range(key, end_of(key) if word.endswith("*") else b"")
+        return Range(key, prefix_end(key) if word.endswith("*") else b"")
 
 
 class Known(NamedTuple):

@@ -112,7 +112,7 @@ def test_a_long_history_of_many_clients_gets_a_short_certificate(name, flaw):
     found = certificate_of(
         name, flawed_history(name, flaw, seed=0, clients=12 if name == "kv-append" else 48)
     )
-    assert (len(found.answers) <= 3, found.unnamed) == (True, 0)
+    assert len(found.answers) <= 3 and "earlier ones" not in found.claim
 
 
 def test_a_wrong_refusal_is_followed_by_the_first_answer_that_saw_its_value():

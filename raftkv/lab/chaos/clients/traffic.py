@@ -9,6 +9,7 @@ from math import floor, inf
 from random import Random
 
 from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS
+from raftkv.lab.chaos.interface import cancel_all
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.workloads.port import READ
 
@@ -57,9 +58,7 @@ async def together(works: Iterable[Coroutine[None, None, None]]) -> None:
     try:
         await asyncio.gather(*tasks)
     finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_all(tasks)
 
 
 class Work(Enum):

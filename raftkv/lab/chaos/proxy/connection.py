@@ -52,12 +52,6 @@ class Connection:
         )
         return waits_to_connect or self._forward.is_held or self._backward.is_held
 
-    @property
-    def waiting_bytes(self) -> int:
-        """The number of bytes buffered in both directions."""
-        pipes = (self._forward, self._backward)
-        return len(self._head) + sum(pipe.waiting_bytes for pipe in pipes if pipe is not None)
-
     def abort(self) -> None:
         """Reset both ends and discard the buffered bytes."""
         self._close_pipes()

@@ -37,10 +37,9 @@ class Impairment:
 class Counters:
     """A link's totals: bytes passed, held and delayed; chunks retransmitted; connections hung and reset.
 
-    ``chunks`` counts the chunks that passed, and ``sent`` those that arrived from the source without delay.
+    ``sent`` counts the chunks that arrived from the source without delay.
     """
 
-    chunks: int = 0
     sent: int = 0
     passed: int = 0
     held: int = 0

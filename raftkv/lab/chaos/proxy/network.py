@@ -54,7 +54,7 @@ class Network:
     @property
     def listens(self) -> bool:
         """Whether all proxies accept connections."""
-        return all(proxy.listens for proxies in self._proxies.values() for proxy in proxies)
+        return all(proxy.listens for proxy in self._all_proxies())
 
     def node_stopped(self, node: str) -> None:
         """Make the proxies of a stopped node refuse connections until the node listens again."""
@@ -63,9 +63,8 @@ class Network:
 
     def check_nodes(self) -> None:
         """Make each proxy accept connections now if its node listens on that port."""
-        for proxies in self._proxies.values():
-            for proxy in proxies:
-                proxy.check_node()
+        for proxy in self._all_proxies():
+            proxy.check_node()
 
     async def remove(self, node: str) -> None:
         """Close a node's proxies."""
@@ -76,11 +75,6 @@ class Network:
         """Close all proxies."""
         for node in list(self._proxies):
             await self.remove(node)
-
-    def waiting_bytes(self) -> int:
-        """Return the number of bytes buffered in all proxies."""
-        proxies = (proxy for proxies in self._proxies.values() for proxy in proxies)
-        return sum(connection.waiting_bytes for proxy in proxies for connection in proxy.connections)
 
     def name(self, member: int, node: str) -> None:
         """Record a node's member id, and reset its connections that could not be identified before."""
@@ -182,15 +176,16 @@ class Network:
                             connection.abort()
                             break
 
+    def _all_proxies(self) -> list[Proxy]:
+        return [proxy for proxies in self._proxies.values() for proxy in proxies]
+
     def _regulate(self) -> None:
-        for proxies in self._proxies.values():
-            for proxy in proxies:
-                proxy.regulate()
+        for proxy in self._all_proxies():
+            proxy.regulate()
 
     def _reset(self, chosen: Callable[[Connection], bool]) -> None:
-        for proxies in self._proxies.values():
-            for proxy in proxies:
-                proxy.reset(chosen)
+        for proxy in self._all_proxies():
+            proxy.reset(chosen)
 
 
 def total(links: Iterable[Link]) -> Counters:

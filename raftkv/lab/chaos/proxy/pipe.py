@@ -36,11 +36,6 @@ class Pipe:
         link.subscribe(id(self), self._flush)  # called when a fault on the link ends
 
     @property
-    def waiting_bytes(self) -> int:
-        """The number of buffered bytes."""
-        return self._size
-
-    @property
     def is_held(self) -> bool:
         """Whether a held link is blocking buffered bytes or an EOF."""
         return self._link.is_held and bool(self._waiting or self._ending)
@@ -117,7 +112,6 @@ class Pipe:
         assert self._sink is not None
         if self._sink.is_closing():
             return
-        self._link.counters.chunks += 1
         self._link.counters.passed += len(data)
         self._sink.write(data)
 

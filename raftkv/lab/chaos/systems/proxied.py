@@ -204,7 +204,7 @@ class LocalSystem(ProxiedSystem, Generic[N]):
             await self.launch(name)
         seconds = HEAL_SECONDS + self.election_seconds
         deadline = self.clock() + seconds
-        while not _agree(states := await self.poll()):
+        while not agree(states := await self.poll()):
             if self.clock() > deadline:
                 roles = "; ".join(f"{state.name}: {state.role or 'no response'}" for state in states)
                 raise ChaosViolation(
@@ -323,7 +323,7 @@ class LocalSystem(ProxiedSystem, Generic[N]):
         seconds = START_SECONDS + self.election_seconds
         deadline = self.clock() + seconds
         # Polls bypass the proxies, which may not have noticed yet that their node is up.
-        while not (_agree(await self.poll()) and self._listens()):
+        while not (agree(await self.poll()) and self._listens()):
             self._raise_if_exited()
             if self.clock() > deadline:
                 raise ChaosError(
@@ -367,7 +367,7 @@ class LocalSystem(ProxiedSystem, Generic[N]):
         self._holders, self._has_all_pids = None, False
 
 
-def _agree(states: Sequence[NodeState]) -> bool:
+def agree(states: Sequence[NodeState]) -> bool:
     """Return whether all nodes respond and follow one leader."""
     leaders = {state.leader for state in states}
     return len(leaders) == 1 and "" not in leaders and all(state.role for state in states)

@@ -10,7 +10,6 @@ from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from raftkv.lab.invariants.ledger import (
@@ -40,7 +39,7 @@ from raftkv.server.node.display import (
     state_of,
 )
 from raftkv.trace import Event, LeaderChanged, LogTruncated, RoleChanged, VoteCast, describe
-from raftkv.viewer import FORMAT, Document, render
+from raftkv.viewer import FORMAT, Document
 
 if TYPE_CHECKING:
     from raftkv.lab.sim.run import Result
@@ -76,16 +75,6 @@ CRASHES: Mapping[str, str] = {
     "sectors": "power loss: some unsynced sectors survive",
 }
 """The description of each crash outcome."""
-
-
-def write_page(scenario: Scenario, path: Path, make: CoreFactory = make_core) -> Result:
-    """Run a scenario, write its timeline page to ``path``, and return the result.
-
-    Raises OSError if the file cannot be written, and ConfigError if the scenario is invalid.
-    """
-    result, document = record_timeline(scenario, make)
-    path.write_text(render(document), encoding="ascii")
-    return result
 
 
 def record_timeline(scenario: Scenario, make: CoreFactory = make_core) -> tuple[Result, Document]:

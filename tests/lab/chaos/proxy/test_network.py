@@ -73,9 +73,7 @@ async def test_bytes_and_eof_pass_both_ways_and_are_counted() -> None:
         writer.write(b"two")
         writer.write_eof()
         assert await reader.read() == b"two"
-        assert [wires.counters(TO_NODE), wires.counters(FROM_NODE)] == [
-            Counters(chunks=ANY, sent=ANY, passed=6)
-        ] * 2
+        assert [wires.counters(TO_NODE), wires.counters(FROM_NODE)] == [Counters(sent=ANY, passed=6)] * 2
 
 
 @pytest.mark.parametrize("way", [TO_NODE, FROM_NODE])
@@ -306,7 +304,7 @@ async def test_buffer_is_bounded_and_loses_nothing() -> None:
         writer.write(data)
         await until(lambda: wires.counters(TO_NODE).held >= MAX_BUFFERED_BYTES)
         await asyncio.sleep(0.05)  # time in which an unbounded pipe would keep reading
-        assert wires.network.waiting_bytes() < MAX_BUFFERED_BYTES + 1024 * 1024
+        assert wires.counters(TO_NODE).held < MAX_BUFFERED_BYTES + 1024 * 1024
         wires.network.release(hold, reset=False)
         assert await reader.readexactly(len(data)) == data
 

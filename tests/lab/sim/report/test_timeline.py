@@ -1,6 +1,5 @@
 """Timelines of simulated runs: the document's content, and that recording does not change the run."""
 
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -10,7 +9,7 @@ from raftkv.lab.invariants.rules import RULES, Violation, at_index
 from raftkv.lab.mutants.catalogue import mutant_named
 from raftkv.lab.mutants.mutant import installed
 from raftkv.lab.rafttest.cluster import LongestTimeouts
-from raftkv.lab.sim.report.timeline import RunTimeline, Swimlane, record_timeline, write_page
+from raftkv.lab.sim.report.timeline import RunTimeline, Swimlane, record_timeline
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Scenario, parse_scenario
 from raftkv.lab.sim.search.campaign import Job
@@ -213,7 +212,7 @@ def test_steps_are_ordered_and_receive_only_delivered_messages() -> None:
 # ---------------------------------------------------------------- failures
 
 
-def test_violation_is_marked_at_its_step_and_member(tmp_path: Path) -> None:
+def test_violation_is_marked_at_its_step_and_member() -> None:
     scenario, result, document = failing_run()
     failure = document["failure"]
     step = document["steps"][failure["step"]]
@@ -225,10 +224,9 @@ def test_violation_is_marked_at_its_step_and_member(tmp_path: Path) -> None:
     assert (before["t"], before["lane"]) == (step["t"], step["lane"])
     stop = next(s for s in document["steps"][failure["step"] :] if s["text"].startswith("stops: "))
     assert stop["lane"] == step["lane"]
-    path = tmp_path / "page.html"
-    assert write_page(scenario, path, make_lax).detail == result.detail
-    assert path.read_text(encoding="ascii") == render(document)
-    assert path.stat().st_size <= 2_000_000
+    page = render(record_timeline(scenario, make_lax)[1])
+    assert page == render(document)
+    assert len(page) <= 2_000_000
 
 
 class ForgetsToApply(Raft):

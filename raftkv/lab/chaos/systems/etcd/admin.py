@@ -1,12 +1,13 @@
 """The harness's own requests to nodes, which bypass the proxies: status polls and administrative changes."""
 
 import asyncio
-from typing import Any, TypeVar
+from typing import Any
 
 import aiohttp
 
 from raftkv.client.endpoint import Endpoint
 from raftkv.lab.chaos.systems.etcd.credentials import connections, current_credentials
+from raftkv.lab.chaos.systems.etcd.ports import route_of
 from raftkv.lab.cluster.fault_client import FaultClient
 from raftkv.schema.cluster import (
     Member,
@@ -15,24 +16,13 @@ from raftkv.schema.cluster import (
     MemberListRequest,
     MemberListResponse,
     MemberPromoteRequest,
-    MemberPromoteResponse,
     MemberRemoveRequest,
-    MemberRemoveResponse,
 )
-from raftkv.schema.kv import CompactionRequest, CompactionResponse
-from raftkv.schema.maintenance import (
-    DefragmentRequest,
-    DefragmentResponse,
-    MoveLeaderRequest,
-    MoveLeaderResponse,
-    StatusRequest,
-    StatusResponse,
-)
+from raftkv.schema.kv import CompactionRequest
+from raftkv.schema.maintenance import DefragmentRequest, MoveLeaderRequest, StatusRequest, StatusResponse
 
 STATUS_SECONDS = 0.5
 CHANGE_SECONDS = 5.0
-
-M = TypeVar("M")
 
 
 class AdminClient:
@@ -68,38 +58,35 @@ class AdminClient:
 
     async def members(self, url: str) -> list[Member]:
         """Return a node's local view of the member list."""
-        request = MemberListRequest(linearizable=False)
-        return (await self._change(url, "/v3/cluster/member/list", request, MemberListResponse)).members
+        reply: MemberListResponse = await self._change(url, MemberListRequest(linearizable=False))
+        return reply.members
 
     async def add(self, url: str, peer_url: str, *, learner: bool) -> int:
         """Add a member and return its id."""
         request = MemberAddRequest(peerURLs=[peer_url], isLearner=learner)
-        reply = await self._change(url, "/v3/cluster/member/add", request, MemberAddResponse)
+        reply: MemberAddResponse = await self._change(url, request)
         return reply.member.ID if reply.member is not None else 0
 
     async def remove(self, url: str, member: int) -> None:
         """Remove a member from the cluster."""
-        request = MemberRemoveRequest(ID=member)
-        await self._change(url, "/v3/cluster/member/remove", request, MemberRemoveResponse)
+        await self._change(url, MemberRemoveRequest(ID=member))
 
     async def promote(self, url: str, member: int) -> None:
         """Promote a learner to a voter."""
-        request = MemberPromoteRequest(ID=member)
-        await self._change(url, "/v3/cluster/member/promote", request, MemberPromoteResponse)
+        await self._change(url, MemberPromoteRequest(ID=member))
 
     async def transfer(self, url: str, member: int) -> None:
         """Make the leader at ``url`` transfer leadership to ``member``."""
-        request = MoveLeaderRequest(targetID=member)
-        await self._change(url, "/v3/maintenance/transfer-leadership", request, MoveLeaderResponse)
+        await self._change(url, MoveLeaderRequest(targetID=member))
 
     async def defragment(self, url: str) -> None:
         """Defragment a node. raftkv takes a snapshot and truncates its log."""
-        await self._change(url, "/v3/maintenance/defragment", DefragmentRequest(), DefragmentResponse)
+        await self._change(url, DefragmentRequest())
 
     async def compact(self, url: str, revision: int) -> None:
         """Compact the history before ``revision``."""
-        request = CompactionRequest(revision=revision, physical=True)
-        await self._change(url, "/v3/kv/compaction", request, CompactionResponse)
+        await self._change(url, CompactionRequest(revision=revision, physical=True))
 
-    async def _change(self, url: str, path: str, request: Any, reply: type[M]) -> M:
-        return await self._changing.ask(Endpoint.parse(url), path, request, reply)
+    async def _change(self, url: str, request: Any) -> Any:
+        route = route_of(request)
+        return await self._changing.ask(Endpoint.parse(url), route.path, request, route.reply)

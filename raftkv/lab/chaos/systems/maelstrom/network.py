@@ -12,7 +12,7 @@ from tempfile import mkdtemp
 from typing import Any, NamedTuple
 
 from raftkv.lab.chaos.errors import ChaosViolation, as_chaos_error
-from raftkv.lab.chaos.interface import RUNNING, Capability, Effect, NodeState, System, Undo
+from raftkv.lab.chaos.interface import RUNNING, Capability, Effect, NodeState, System, Undo, cancel_all
 from raftkv.lab.chaos.proxy.link import Impairment, LinkId
 from raftkv.lab.chaos.systems.maelstrom.journal import Journal, Traced
 from raftkv.lab.chaos.systems.maelstrom.node import MAX_UNREAD_BYTES, Log, NodeProcess
@@ -200,8 +200,7 @@ class MessageNetwork(System):
                 raise self._violation.result()
             task.result()
         finally:
-            task.cancel()
-            await asyncio.gather(task, return_exceptions=True)
+            await cancel_all([task])
 
     async def run(self, work: Coroutine[Any, Any, None]) -> None:
         """Start the nodes, run ``work``, and kill them. Raises ``ChaosViolation`` once a node misbehaves."""
