@@ -6,12 +6,15 @@ from typing import Any
 
 import pytest
 
+from raftkv.lab.checkers import Outcome
+from raftkv.lab.sim.checks.final import anomaly_of
 from raftkv.lab.sim.clients import with_clock_faults
-from raftkv.lab.sim.run import Result, run_scenario
+from raftkv.lab.sim.run import Result, _blaming_first_wrong_answers, run_scenario
 from raftkv.lab.sim.scenario import Fault, Heal, Operation, Scenario, format_scenario, parse_scenario
 from raftkv.lab.sim.search import shrink
 from raftkv.lab.sim.search.generate import PROFILES, generate_scenario
 from raftkv.lab.workloads import NAMES
+from raftkv.lab.workloads.append import AppendWorkload
 from raftkv.lab.workloads.port import ChangeHistory
 from raftkv.schema.kv import TxnRequest
 from raftkv.server.node.tasks.lessor import Lessor
@@ -160,3 +163,21 @@ def test_leases_that_expire_early_are_caught(monkeypatch: pytest.MonkeyPatch) ->
     start = Lessor._start
     monkeypatch.setattr(Lessor, "_start", lambda self, lease, seconds: start(self, lease, seconds * 0.3))
     assert is_caught("lease")
+
+
+def test_a_failure_of_transactions_is_dated_by_its_first_wrong_answer() -> None:
+    workload = AppendWorkload(3)
+    writer, reader, late = map(workload.client, range(3))
+
+    def read(client: Any, time: float, key: str, elements: tuple[int, ...]) -> None:
+        client.record(("txn", (("r", key, None),)), time, time + 0.5, (("r", key, elements),), Outcome.OK)
+
+    steps = (("append", "x", 1),)
+    writer.record(("txn", steps), 1.0, 5.0, steps, Outcome.OK)
+    read(reader, 2.0, "x", (1,))
+    read(late, 3.0, "x", ())
+    read(reader, 6.0, "y", (9,))
+    [finding] = _blaming_first_wrong_answers(workload, ChangeHistory([]))
+    failure = anomaly_of(finding)
+    assert (failure.check, failure.at, failure.facts.client) == ("G-single-realtime", 3.5, 2)
+    assert "process c2: read x []; called at 3.0, answered at 3.5" in failure.detail

@@ -46,7 +46,7 @@ def anomaly_of(finding: Finding) -> CheckFailed | None:
         return None
     if verdict.anomalies:
         name, description, operations = verdict.anomalies[0]
-        return _noticed_in(operations, name, description)
+        return _noticed_in(verdict.refused or operations, name, description)
     parts = [verdict.reason] if verdict.reason else []
     parts += [f"cannot be linearized: {operation_text(operation)}" for operation in verdict.refused[:3]]
     text = f"{verdict.validity.value}: {'; '.join(parts)}"
