@@ -74,7 +74,7 @@ DIFFERENT = {
     "name=": "an empty name marks a member that has never started",
     "force-new-cluster=true": "an empty directory is then most likely the wrong one",
 }
-"""Settings with which only etcd starts, and the reasons. docs/replace-etcd.md lists them."""
+"""Settings with which only etcd starts, and the reasons."""
 
 FORMS = ("flags", "variables", "file")
 CASES = [(form, name, value) for name, values in VALUES.items() for value in values for form in FORMS]
