@@ -8,7 +8,8 @@ Such a coroutine may await any future, and is cancelled as in a task. It must no
 task, such as ``asyncio.timeout``, unless it wraps that part in a task of its own.
 
 A call that waits for nothing but a read barrier needs no coroutine either: the batch waits once for all such
-calls. It takes no more calls once it has started, so that wait begins after each of them has arrived.
+calls. It takes no more calls once it has started, so that wait begins after each of them has arrived. In the
+same way, equal calls that change nothing can all get the response of one.
 """
 
 import asyncio
@@ -21,6 +22,7 @@ from typing import Any, TypeAlias
 Begin: TypeAlias = Callable[[], Coroutine[Any, Any, object]]
 """Returns a call's coroutine, or raises the error that the call ends with."""
 
+Answer: TypeAlias = Callable[[Any], object]
 OnDone: TypeAlias = Callable[["BatchedCall"], None]
 
 
@@ -45,11 +47,11 @@ class Batches:
         return call
 
     def after_barrier(
-        self, answer: Callable[[Any], object], request: object, seconds: float | None, on_done: OnDone
+        self, answer: Answer | None, request: object, seconds: float | None, on_done: OnDone
     ) -> "BatchedCall":
         """Like ``start``, for a call that is answered by ``answer(request)`` once the barrier has passed.
 
-        ``answer`` runs in the context of the batch's first such call.
+        ``answer`` runs in the context of the batch's first such call. None stands for the barrier's result.
         """
         batch = self._newest
         if batch is None or batch.has_started:
@@ -71,6 +73,7 @@ class _Batch:
         self.unstarted: list[_CoroutineCall] = []
         self.at_barrier: dict[_BarrierCall, None] = {}
         self.barrier: BatchedCall | None = None
+        self.barrier_result: object = None
         self.has_started = False
         self._timer: asyncio.TimerHandle | None = None
         self._own_timers: list[asyncio.TimerHandle] = []
@@ -96,6 +99,8 @@ class _Batch:
 
     def pass_barrier(self, barrier: "BatchedCall") -> None:
         calls, self.at_barrier, self.barrier = self.at_barrier, {}, None
+        if barrier.error is None:
+            self.barrier_result = barrier.result()
         for call in calls:
             call.end(barrier.error)
 
@@ -152,9 +157,7 @@ class BatchedCall(ABC):
 class _BarrierCall(BatchedCall):
     __slots__ = ("_answer", "_request")
 
-    def __init__(
-        self, batch: _Batch, answer: Callable[[Any], object], request: object, on_done: OnDone
-    ) -> None:
+    def __init__(self, batch: _Batch, answer: Answer | None, request: object, on_done: OnDone) -> None:
         self._batch = batch
         self._answer = answer
         self._request = request
@@ -163,7 +166,7 @@ class _BarrierCall(BatchedCall):
     def result(self) -> object:
         if self.error is not None:
             raise self.error.with_traceback(None)  # the calls share it, so its traceback would grow
-        return self._answer(self._request)
+        return self._batch.barrier_result if self._answer is None else self._answer(self._request)
 
     def cancel(self) -> None:
         self._leave(asyncio.CancelledError())

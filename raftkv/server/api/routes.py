@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
 from raftkv.errors import InvalidAuthToken, LoginRequired, NodeStopped, NoLeader, RaftKvError
+from raftkv.schema.cluster import MemberListRequest, MemberListResponse
 from raftkv.schema.kv import (
     DeleteRangeRequest,
     DeleteRangeResponse,
@@ -27,6 +28,7 @@ from raftkv.schema.lease import (
     LeaseLeasesResponse,
     LeaseTimeToLiveResponse,
 )
+from raftkv.schema.maintenance import StatusRequest, StatusResponse
 from raftkv.schema.methods import BLOCKING_REQUESTS, BY_PATH, METHODS, Kind, Method
 from raftkv.server.api import gate
 from raftkv.server.api.batches import BatchedCall, Batches, OnDone
@@ -51,7 +53,10 @@ ServerStream: TypeAlias = Callable[[R], AsyncGenerator[object, None]]
 
 CONCURRENCY_REQUESTS = tuple(method.request for method in METHODS if method.is_concurrency)
 
-BATCHED_REQUESTS = (PutRequest, RangeRequest, DeleteRangeRequest, TxnRequest)
+SHARED_REQUESTS = frozenset({StatusRequest, MemberListRequest})
+"""The calls for which one response serves all equal requests of a batch, unless they must be checked."""
+
+BATCHED_REQUESTS = (PutRequest, RangeRequest, DeleteRangeRequest, TxnRequest, *SHARED_REQUESTS)
 """The frequent calls, whose service methods keep to the rules in ``batches``."""
 
 SMALL_RESPONSE_ITEMS = 16
@@ -111,6 +116,12 @@ class Routes:
         routes = {method: self._route_of(method) for method in METHODS}
         self.by_path = {path: routes[method] for path, method in BY_PATH.items()}
         self.by_grpc_path = {method.grpc_path: route for method, route in routes.items()}
+        self._shared = [
+            (request, Batches(partial(self.services.handler_of(method), request)))
+            for request in (StatusRequest(), MemberListRequest(), MemberListRequest(linearizable=True))
+            for method in METHODS
+            if method.request is type(request)
+        ]
         backup = BY_PATH["/v3/maintenance/snapshot"]
         etcd_snapshot = self._gated(backup, self.services.maintenance.etcd_snapshot)
         self.etcd_snapshot = StreamRoute(backup.request, etcd_snapshot, self.calls.of(backup))
@@ -161,10 +172,14 @@ class Routes:
         assert route.is_batched, f"{route.request.__name__} needs a task"
         if isinstance(message, RangeRequest) and is_key_read(message) and self._needs_no_check(options):
             return self._batches.after_barrier(self._read_key, message, options.seconds, on_done)
+        if route.request in SHARED_REQUESTS and self._needs_no_check(options):
+            for request, batches in self._shared:
+                if request == message:
+                    return batches.after_barrier(None, message, options.seconds, on_done)
         return self._batches.start(partial(self._begin, route, message, options), options.seconds, on_done)
 
     def _needs_no_check(self, options: CallOptions) -> bool:
-        """Return whether ``_begin`` would pass any range with these options straight to its service."""
+        """Return whether ``_begin`` would pass a range or a shared request straight to its service."""
         node = self._node
         if node.machine.auth.enabled or node.is_learner or not gate.admits(node, RangeRequest, options.token):
             return False
@@ -321,9 +336,12 @@ async def _with_timeout(seconds: float, answering: Answering) -> object:
         return await answering
 
 
+_WITHOUT_ITEMS = frozenset({PutResponse, StatusResponse, MemberListResponse})
+
+
 def item_count(response: object) -> int:
     """Return the number of key-value pairs, keys, leases or operations in a response."""
-    if type(response) is PutResponse:  # the most common ones first: a class pattern is slow
+    if type(response) in _WITHOUT_ITEMS:  # the most common ones first: a class pattern is slow
         return 0
     if type(response) is RangeResponse:
         return len(response.kvs)

@@ -13,6 +13,7 @@ from h2.settings import SettingCodes
 from raftkv.errors import RequestTimedOut
 from raftkv.raft import NO_NODE
 from raftkv.schema import protobuf
+from raftkv.schema.cluster import MemberListRequest, MemberListResponse
 from raftkv.schema.kv import (
     DeleteRangeRequest,
     PutRequest,
@@ -21,7 +22,12 @@ from raftkv.schema.kv import (
     RequestOp,
     TxnRequest,
 )
-from raftkv.schema.lease import LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse
+from raftkv.schema.lease import (
+    LeaseGrantRequest,
+    LeaseKeepAliveRequest,
+    LeaseKeepAliveResponse,
+)
+from raftkv.schema.maintenance import StatusRequest, StatusResponse
 from raftkv.server.api.grpc.connection import Http2Connection
 from raftkv.server.node.renewals import MAX_BATCH_LEASES
 from raftkv.server.service import KvService
@@ -32,6 +38,12 @@ from tests.server.service.fake_node import FakeNode
 from tests.server.state.auth.users import users
 
 KEY = RangeRequest(b"a")
+PATHS = {
+    RangeRequest: "KV/Range",
+    StatusRequest: "Maintenance/Status",
+    MemberListRequest: "Cluster/MemberList",
+}
+LINEARIZABLE_LIST = MemberListRequest(linearizable=True)
 
 
 class Client:
@@ -48,8 +60,8 @@ class Client:
         self.h2.send_data(number, data, end_stream=True)
         return number
 
-    async def read(self, *requests: RangeRequest, headers=()) -> list[int]:
-        numbers = [self.add("KV/Range", raw.framed(request), *headers) for request in requests]
+    async def call(self, *requests, headers=()) -> list[int]:
+        numbers = [self.add(PATHS[type(request)], raw.framed(request), *headers) for request in requests]
         await self.flush()
         return numbers
 
@@ -68,7 +80,7 @@ class Client:
 
     async def sync(self) -> None:
         """Wait until the member has processed everything sent so far."""
-        await self.results(await self.read(RangeRequest(b"a", serializable=True)))
+        await self.results(await self.call(RangeRequest(b"a", serializable=True)))
 
     def messages(self, cls: type, number: int) -> list:
         data, found = self.data[number], []
@@ -93,9 +105,12 @@ async def client(port: int) -> AsyncIterator[Client]:
         yield Client(connection)
 
 
-async def counted(port: int, code: str) -> int:
+async def counted(port: int, code: str, path: str = "KV/Range") -> int:
+    service, method = path.split("/")
     page = (await exchange(port, b"GET /metrics HTTP/1.0\r\n\r\n")).decode()
-    labels = f'grpc_code="{code}",grpc_method="Range",grpc_service="etcdserverpb.KV",grpc_type="unary"'
+    labels = (
+        f'grpc_code="{code}",grpc_method="{method}",grpc_service="etcdserverpb.{service}",grpc_type="unary"'
+    )
     return int(page.partition(f"grpc_server_handled_total{{{labels}}} ")[2].split()[0])
 
 
@@ -103,7 +118,7 @@ async def test_reads_share_a_barrier_and_have_their_own_results(client: Client, 
     await node.propose(PutRequest(b"a", b"1"))
     await node.propose(PutRequest(b"large", b"x" * 200_000))
     requests = [KEY, RangeRequest(b"large"), RangeRequest(b"none"), RangeRequest(b"a", revision=2)]
-    numbers = await client.read(RangeRequest(b"a", revision=99), RangeRequest(), *requests)
+    numbers = await client.call(RangeRequest(b"a", revision=99), RangeRequest(), *requests)
     assert await client.results(numbers) == ["11", "3", "0", "0", "0", "0"]
     assert node.barriers == 1
     for number, request in zip(numbers[2:], requests, strict=True):
@@ -114,9 +129,9 @@ async def test_reads_share_a_barrier_and_have_their_own_results(client: Client, 
 async def test_read_does_not_join_a_batch_that_waits_at_its_barrier(client: Client, node: FakeNode) -> None:
     barriers = []
     node.read_barrier = lambda: barriers.append(asyncio.Future()) or barriers[-1]
-    early = await client.read(KEY)
+    early = await client.call(KEY)
     await client.sync()
-    late = await client.read(KEY)
+    late = await client.call(KEY)
     await client.sync()
     barriers[0].set_result(None)
     await client.results(early)
@@ -128,18 +143,18 @@ async def test_read_does_not_join_a_batch_that_waits_at_its_barrier(client: Clie
 
 async def test_failed_barrier_fails_every_read(client: Client, node: FakeNode) -> None:
     node.fail_barrier = RequestTimedOut()
-    assert await client.results(await client.read(KEY, KEY)) == ["14", "14"]
+    assert await client.results(await client.call(KEY, KEY)) == ["14", "14"]
 
 
 async def test_bug_in_one_read_resets_only_its_stream(client: Client, monkeypatch, caplog) -> None:
     monkeypatch.setattr(KvService, "_authorize_read", lambda _, one: one == KEY or 1 / 0)
-    assert await client.results(await client.read(RangeRequest(b"b"), KEY)) == ["reset", "0"]
+    assert await client.results(await client.call(RangeRequest(b"b"), KEY)) == ["reset", "0"]
     assert "ZeroDivisionError" in caplog.text
 
 
 async def test_reset_cancels_only_its_own_read(client: Client, node: FakeNode, port: int) -> None:
     node.hold.clear()
-    first, second = await client.read(KEY, KEY)
+    first, second = await client.call(KEY, KEY)
     await client.sync()
     client.h2.reset_stream(first)
     await client.sync()
@@ -150,7 +165,7 @@ async def test_reset_cancels_only_its_own_read(client: Client, node: FakeNode, p
 
 async def test_barrier_is_abandoned_with_its_last_read(client: Client, node: FakeNode) -> None:
     node.hold.clear()
-    for number in await client.read(KEY, KEY):
+    for number in await client.call(KEY, KEY):
         await client.sync()
         assert not node.cancelled.is_set()
         client.h2.reset_stream(number)
@@ -160,7 +175,7 @@ async def test_barrier_is_abandoned_with_its_last_read(client: Client, node: Fak
 
 async def test_read_is_served_after_a_batch_that_was_cancelled_before_it_began(client: Client) -> None:
     client.h2.reset_stream(client.add("KV/Range", raw.framed(KEY)))
-    assert await client.results(await client.read(KEY)) == ["0"]
+    assert await client.results(await client.call(KEY)) == ["0"]
 
 
 @pytest.mark.parametrize(
@@ -190,16 +205,16 @@ async def test_calls_keep_their_deadlines_without_a_task(client: Client, node, m
 
 async def test_read_is_checked_as_on_the_plain_path(client: Client, node: FakeNode) -> None:
     node.leader = NO_NODE
-    assert await client.results(await client.read(KEY, headers=[("hasleader", "true")])) == ["14"]
+    assert await client.results(await client.call(KEY, headers=[("hasleader", "true")])) == ["14"]
     node.learners = (node.member_id,)
-    assert await client.results(await client.read(KEY)) != ["0"]
+    assert await client.results(await client.call(KEY)) != ["0"]
     assert node.barriers == 0
 
 
 async def test_read_is_denied_if_auth_is_enabled_while_it_waits(client: Client, node: FakeNode) -> None:
     passed = asyncio.Event()
     node.read_barrier = passed.wait
-    numbers = await client.read(KEY)
+    numbers = await client.call(KEY)
     await client.sync()
     for request in users():
         await node.propose(request, MEMBER)
@@ -217,7 +232,7 @@ async def test_read_does_not_act_as_the_user_of_another_call(client: Client, nod
     assert await client.results([renewal]) == ["0"]
     passed = asyncio.Event()
     node.read_barrier = passed.wait
-    numbers = await client.read(request_)
+    numbers = await client.call(request_)
     await client.sync()
     for request in users():
         await node.propose(request, MEMBER)
@@ -288,3 +303,66 @@ async def test_batched_keepalives_need_a_user_and_a_voter(client: Client, node: 
     for request in users():
         await node.propose(request, MEMBER)
     assert await client.renew(7, 8) == ("3", [])
+
+
+# ---------------------------------------------------------------- status and member list
+
+
+async def test_equal_calls_share_a_response_and_are_each_counted(
+    client: Client, node: FakeNode, port
+) -> None:
+    node.status = Mock(wraps=node.status)
+    for batches in (1, 2):
+        await node.propose(PutRequest(b"a"), MEMBER)
+        numbers = await client.call(*[StatusRequest()] * 3)
+        assert await client.results(numbers) == ["0"] * 3
+        revisions = [client.messages(StatusResponse, number)[0].header.revision for number in numbers]
+        assert (revisions, node.status.call_count) == ([1 + batches] * 3, batches)
+    assert await counted(port, "OK", PATHS[StatusRequest]) == 6
+
+
+async def test_only_a_linearizable_member_list_needs_the_barrier(client: Client, node: FakeNode) -> None:
+    node.fail_barrier = RequestTimedOut()
+    numbers = await client.call(
+        MemberListRequest(), LINEARIZABLE_LIST, MemberListRequest(), LINEARIZABLE_LIST
+    )
+    assert await client.results(numbers) == ["0", "14", "0", "14"]
+    assert [one.ID for one in client.messages(MemberListResponse, numbers[2])[0].members] == [node.member_id]
+
+
+async def test_member_lists_share_only_a_barrier_that_begins_after_them(client: Client, node) -> None:
+    barriers, request_ = asyncio.Queue(), LINEARIZABLE_LIST
+
+    async def read_barrier():
+        barriers.put_nowait(passed := asyncio.Event())
+        await passed.wait()
+
+    node.read_barrier = read_barrier
+    hasty = await client.call(request_, headers=[("grpc-timeout", "1m")])
+    assert await client.results(hasty) == ["4"]
+    barriers = asyncio.Queue()
+    early = await client.call(request_, request_, request_)
+    first = await barriers.get()
+    late = await client.call(request_)
+    client.h2.reset_stream(early.pop(0))
+    await client.sync()
+    first.set()
+    assert await client.results(early) == ["0", "0"]
+    await client.sync()
+    assert (barriers.qsize(), late[0] in client.status) == (1, False)
+    barriers.get_nowait().set()
+    assert await client.results(late) == ["0"]
+
+
+@pytest.mark.parametrize("request_", [StatusRequest(), MemberListRequest(), LINEARIZABLE_LIST])
+async def test_calls_are_checked_before_they_share_anything(client: Client, node: FakeNode, request_) -> None:
+    node.leader = NO_NODE
+    assert await client.results(await client.call(request_, headers=[("hasleader", "true")])) == ["14"]
+    node.leader, node.learners = node.member_id, (node.member_id,)
+    assert (await client.results(await client.call(request_)) == ["0"]) == (request_ == StatusRequest())
+    node.learners = ()
+    for change in users():
+        await node.propose(change, MEMBER)
+    node.tokens.principal_of = lambda _, revision: Principal("root", revision)
+    root = client.add(PATHS[type(request_)], raw.framed(request_), ("token", "root.1"))
+    assert await client.results([root, *await client.call(request_)]) == ["0", "3"]
