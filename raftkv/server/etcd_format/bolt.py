@@ -36,9 +36,6 @@ _BRANCH_ELEMENT = Struct("<IIQ")  # offset of the key from this element, key siz
 _ELEMENT_BYTES = 16
 _BUCKET = Struct("<QQ")  # root page, sequence; with root 0, a leaf follows inline
 
-_MAX_UNUSED_SHARE = 8
-"""A leaf takes further pages while more than one in this many of its bytes would stay unused."""
-
 _MIN_CHILDREN = 2
 """bbolt panics when it rebalances below a branch that has fewer children."""
 
@@ -57,29 +54,26 @@ def _fnv1a(data: bytes) -> bytes:
 class BoltWriter:
     """Builds a database from the leaves up, holding only one unfinished node for each level of a tree.
 
-    For each bucket, ``add`` its pairs in key order and call ``end_bucket``. Then call ``finish``. The results
-    of ``take`` form the file, except that its start must be overwritten with the result of ``finish``.
-    ``pending_bytes`` is the size of what ``take`` would return.
+    For each bucket, call ``add_leaf`` with its pairs in key order, and then ``end_bucket``. Then call
+    ``finish``. The results of ``take`` form the file, except that its start must be overwritten with the
+    result of ``finish``.
     """
 
     def __init__(self) -> None:
         self._pages = _FREELIST_PAGE + 1
-        self.pending_bytes = self._pages * PAGE_BYTES
-        self._pending = [bytes(self.pending_bytes)]
-        self._leaf: list[tuple[bytes, bytes]] = []
-        self._leaf_bytes = _HEADER.size
-        self._leaf_flags = 0
+        self._pending = [bytes(self._pages * PAGE_BYTES)]
         self._branches: list[list[tuple[bytes, int]]] = []  # by level: (first key, page) of each child
         self._buckets: dict[bytes, int] = {}
 
-    def add(self, key: bytes, value: bytes) -> None:
-        """Add a pair to the current bucket. Its key must be greater than the previous one."""
-        size = _ELEMENT_BYTES + len(key) + len(value)
-        unused = -self._leaf_bytes % PAGE_BYTES
-        if size > unused and unused * _MAX_UNUSED_SHARE <= self._leaf_bytes:
-            self._write_leaf()
-        self._leaf.append((key, value))
-        self._leaf_bytes += size
+    def add_leaf(self, pairs: list[tuple[bytes, bytes]], flags: int = 0) -> None:
+        """Add fewer than 65,535 pairs as one leaf, of any size. bbolt splits it when it first changes it."""
+        content: list[bytes] = []
+        elements, offset = [], _ELEMENT_BYTES * len(pairs)
+        for key, value in pairs:
+            elements.append(_LEAF_ELEMENT.pack(flags, offset, len(key), len(value)))
+            content += (key, value)
+            offset += len(key) + len(value) - _ELEMENT_BYTES
+        self._add_child(0, pairs[0][0] if pairs else b"", self._write_node(_LEAF, elements, content))
 
     def end_bucket(self, name: bytes) -> None:
         """Make the pairs added since the last call a bucket."""
@@ -87,9 +81,8 @@ class BoltWriter:
 
     def finish(self) -> bytes:
         """Write the tree of buckets. Return the start of the file: both meta pages and an empty freelist."""
-        self._leaf_flags = _IS_BUCKET
-        for name, page in sorted(self._buckets.items()):
-            self.add(name, _BUCKET.pack(page, 0))
+        roots = [(name, _BUCKET.pack(page, 0)) for name, page in sorted(self._buckets.items())]
+        self.add_leaf(roots, _IS_BUCKET)
         root = self._end_tree()
         pages = []
         for page in (0, 1):
@@ -104,28 +97,18 @@ class BoltWriter:
         """Return the pages that were completed since the last call."""
         data = b"".join(self._pending)
         self._pending.clear()
-        self.pending_bytes = 0
         return data
 
     def _end_tree(self) -> int:
         """Write the unfinished nodes, and return the page of the root."""
-        self._write_leaf()
+        if not self._branches:
+            self.add_leaf([])
         level = 0
         while len(children := self._branches[level]) > 1:
             self._write_branch(level, children)
             level += 1
         self._branches.clear()
         return children[0][1]
-
-    def _write_leaf(self) -> None:
-        pairs, self._leaf, self._leaf_bytes = self._leaf, [], _HEADER.size
-        content: list[bytes] = []
-        elements, offset = [], _ELEMENT_BYTES * len(pairs)
-        for key, value in pairs:
-            elements.append(_LEAF_ELEMENT.pack(self._leaf_flags, offset, len(key), len(value)))
-            content += (key, value)
-            offset += len(key) + len(value) - _ELEMENT_BYTES
-        self._add_child(0, pairs[0][0] if pairs else b"", self._write_node(_LEAF, elements, content))
 
     def _add_child(self, level: int, key: bytes, page: int) -> None:
         if level == len(self._branches):
@@ -152,7 +135,6 @@ class BoltWriter:
         pages = -(-size // PAGE_BYTES)
         self._pending += (_HEADER.pack(page, kind, len(elements), pages - 1), body, bytes(-size % PAGE_BYTES))
         self._pages += pages
-        self.pending_bytes += pages * PAGE_BYTES
         return page
 
 

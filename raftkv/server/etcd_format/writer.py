@@ -7,7 +7,7 @@ from typing import Any, TypeAlias, TypeVar
 
 from raftkv.schema.auth import UserAddOptions
 from raftkv.schema.kv import KeyValue
-from raftkv.schema.protobuf import encode
+from raftkv.schema.protobuf import encode, encoder_of
 from raftkv.server.etcd_format import buckets
 from raftkv.server.etcd_format.bolt import BoltWriter
 from raftkv.server.etcd_format.buckets import LeaseRecord, RoleRecord, UserRecord
@@ -16,9 +16,9 @@ from raftkv.server.state.mvcc.store import FIRST_REVISION
 from raftkv.server.state.mvcc.versions import KEY, MOD, SUB, VERSION, to_key_value
 from raftkv.server.state.state import State
 
-STEP_PAIRS = 128
+STEP_PAIRS = 400
 STEP_BYTES = 256 << 10
-"""A step ends after this many pairs, about 1 ms, or once it has completed this many bytes."""
+"""A step writes one leaf. That ends after this many pairs, about 1 ms, or once its values have this size."""
 
 RUN_ITEMS = 2048
 """Items that are sorted in one step, about 2 ms."""
@@ -53,14 +53,12 @@ class EtcdView:
         """Yield (offset, data) after each step; the data may be empty. Only the last is out of order."""
         writer, offset = BoltWriter(), 0
         for name, pairs in self._buckets().items():
-            for count, pair in enumerate(pairs, 1):
-                if pair is not None:
-                    writer.add(*pair)
-                is_full = writer.pending_bytes >= STEP_BYTES
-                if is_full or pair is None or not count % STEP_PAIRS:
-                    data = writer.take() if is_full else b""
-                    yield offset, data
-                    offset += len(data)
+            for leaf in _leaves(pairs):
+                if leaf:
+                    writer.add_leaf(leaf)
+                data = writer.take()
+                yield offset, data
+                offset += len(data)
             writer.end_bucket(name)
         start = writer.finish()
         yield offset, writer.take()
@@ -92,14 +90,14 @@ class EtcdView:
         compacted = self._compact_revision
         batches = self._store.versions() if compacted > FIRST_REVISION else ()
         older = yield from _sort([one for one in batch if one[MOD] < compacted] for batch in batches)
-        last = FIRST_REVISION
+        last, encode_pair = FIRST_REVISION, encoder_of(KeyValue)
         for version in chain(older, self._store.changes()):
             last = version[MOD]
-            key = _revision_key(last, version[SUB])
+            key = buckets.REVISION.pack(last, buckets.SEPARATOR, version[SUB])
             if version[VERSION]:
-                yield key, encode(to_key_value(version))
+                yield key, encode_pair(to_key_value(version))
             else:
-                yield key + buckets.TOMBSTONE, encode(KeyValue(version[KEY]))
+                yield key + buckets.TOMBSTONE, encode_pair(KeyValue(version[KEY]))
         if last < self._revision:  # etcdutl takes the revision from the last key, and marks a bump this way
             yield _revision_key(self._revision), b""
 
@@ -119,8 +117,21 @@ class EtcdView:
             yield name.encode(), encode(RoleRecord(name.encode(), list(permissions)))
 
 
-def _revision_key(revision: int, sub_revision: int = 0) -> bytes:
-    return buckets.REVISION.pack(revision, buckets.SEPARATOR, sub_revision)
+def _revision_key(revision: int) -> bytes:
+    return buckets.REVISION.pack(revision, buckets.SEPARATOR, 0)
+
+
+def _leaves(pairs: Pairs) -> Iterator[list[tuple[bytes, bytes]]]:
+    """Yield the pairs of each step. There are none in a step that only sorts."""
+    leaf, size = [], 0
+    for pair in pairs:
+        if pair is not None:
+            leaf.append(pair)
+            size += len(pair[1])
+        if pair is None or size >= STEP_BYTES or len(leaf) == STEP_PAIRS:
+            yield leaf
+            leaf, size = [], 0
+    yield leaf
 
 
 def _sort(batches: Iterable[list[Row]]) -> Generator[None, None, Iterator[Row]]:

@@ -5,14 +5,15 @@ from io import BytesIO
 from raftkv.server.etcd_format.bolt import BoltReader, BoltWriter
 from raftkv.server.etcd_format.reader import EtcdReader
 from raftkv.server.etcd_format.writer import EtcdView
+from raftkv.server.state.mvcc.slicing import batches
 
 
-def database(buckets):
+def database(buckets, leaf_pairs=32):
     """Return a bbolt database. ``buckets`` maps each name to a dict of keys and values."""
     writer = BoltWriter()
     for name, pairs in buckets.items():
-        for key, value in sorted(pairs.items()):
-            writer.add(key, value)
+        for leaf in batches(sorted(pairs.items()), leaf_pairs):
+            writer.add_leaf(leaf)
         writer.end_bucket(name)
     start = writer.finish()
     return start + writer.take()[len(start) :]

@@ -47,16 +47,10 @@ def test_trees_of_every_size_read_back_and_no_branch_has_a_single_child(key_byte
     for count in range(70):
         keys = [number.to_bytes(key_bytes) for number in range(count)]
         pairs = {key: random.randbytes(random.choice([0, 9, 4000, 9000])) for key in keys}
-        data = database({b"empty": {}, b"full": pairs})
+        data = database({b"empty": {}, b"full": pairs}, leaf_pairs=1 + count % 2)
         reader = bolt_reader(data)
         assert (dict(reader.pairs(b"full")), list(reader.pairs(b"empty"))) == (pairs, [])
         assert all(children >= 2 for kind, children in nodes(data) if kind == 1)
-
-
-@pytest.mark.parametrize("size", [100, 1400, 2100, 4100, 50_000])
-def test_little_space_is_wasted_at_any_value_size(size):
-    data = database({b"b": {number.to_bytes(4): bytes(size) for number in range(500)}})
-    assert len(data) < 1.15 * 500 * (20 + size) + 10 * PAGE_BYTES
 
 
 @pytest.mark.parametrize("page", [0, 1])

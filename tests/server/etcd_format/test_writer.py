@@ -51,6 +51,15 @@ def test_a_bumped_revision_survives():
     assert etcd_reader(exported(machine)).summarize() == (1002, 1002, 1)
 
 
+@pytest.mark.parametrize("size", [0, 100, 1400, 2100, 4100, 50_000])
+def test_little_space_is_wasted_at_any_value_size(size):
+    machine, value = Machine(), bytes(size)
+    empty = len(exported(machine))
+    for number in range(1000):
+        machine.store.put(PutRequest(number.to_bytes(4), value))
+    assert len(exported(machine)) - empty < 1.15 * 1000 * (50 + size)
+
+
 @pytest.mark.parametrize("compacted", [False, True])
 def test_memory_and_steps_stay_small_whatever_the_size_of_the_data(compacted):
     machine, value = Machine(), bytes(16_000)
