@@ -8,14 +8,18 @@
 - Error texts are Go's. Nesting is limited to ``MAX_NESTING`` messages, whereas etcd has no limit.
 """
 
+import dataclasses
 import json
 import re
-from collections.abc import Callable
-from functools import cache
+from binascii import a2b_base64
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import cache, partial
+from itertools import repeat
 from typing import Any, NoReturn, TypeVar
 
 from raftkv.errors import InvalidRequest, TooManyOps
-from raftkv.schema.base import FieldSpec, Kind, fields_of
+from raftkv.schema.base import ZERO, FieldSpec, Kind, fields_of
 from raftkv.schema.go_errors import MAX_DEPTH_TEXT, IllegalBase64, decode_base64, stream_error, text_error
 
 M = TypeVar("M")
@@ -34,6 +38,9 @@ MAX_PARTS = 20_000
 _MARKS = b",", b"{", b"["
 _MAX_FINDS = 100
 _SHORT_BYTES = 2048
+_VALUE_START = b'"value":"'
+_LONG_VALUE_BYTES = 16 * 1024
+_MIN_COLUMN_ITEMS = 8
 OBJECT = "map[string]json.RawMessage"
 LIST = "[]json.RawMessage"
 
@@ -73,7 +80,8 @@ def _parse_constant(text: str) -> NoReturn:
     raise _NotJson(text)
 
 
-_parser = json.JSONDecoder(parse_float=_Literal, parse_int=_parse_int, parse_constant=_parse_constant)
+_new_parser = partial(json.JSONDecoder, parse_float=_Literal, parse_int=_parse_int)
+_parser = _new_parser(parse_constant=_parse_constant)
 
 
 def decode(cls: type[M], body: bytes, max_parts: int = MAX_PARTS) -> M:
@@ -111,15 +119,39 @@ def _has_more_parts(body: bytes, limit: int) -> bool:
 
 
 def _parse(body: bytes) -> Any:
-    text = body.lstrip(b" \t\r\n").decode("utf-8", "replace")
+    rest, parser = _cut_long_values(body) if len(body) > _LONG_VALUE_BYTES else (body, _parser)
+    text = rest.lstrip(b" \t\r\n").decode("utf-8", "replace")
     if not text:
         return None
     try:
-        return _parser.raw_decode(text)[0]
+        return parser.raw_decode(text)[0]
     except RecursionError:
         raise InvalidRequest(MAX_DEPTH_TEXT) from None
     except ValueError:
         raise InvalidRequest(stream_error(body) or "invalid JSON") from None
+
+
+def _cut_long_values(body: bytes) -> tuple[bytes, json.JSONDecoder]:
+    """Decode the leading long values in place, which halves their cost. Return the rest, and its parser.
+
+    NaN stands for each value that was cut out, and the parser turns it into that value's bytes.
+    """
+    pieces, values, position = [], [], 0
+    with suppress(ValueError):  # no further value, or one that is not plain base64
+        while True:
+            start = body.index(_VALUE_START, position) + len(_VALUE_START)
+            if (end := body.index(b'"', start)) - start < _LONG_VALUE_BYTES:
+                break
+            values.append(a2b_base64(memoryview(body)[start:end], strict_mode=True))
+            pieces.append(body[position : start - 1])
+            position = end + 1
+    rest = b"NaN".join([*pieces, body[position:]])
+    if not values or rest.count(b"NaN") > len(values):
+        return body, _parser
+    values.reverse()
+    return rest, _new_parser(
+        parse_constant=lambda text: values.pop() if text == "NaN" else _parse_constant(text)
+    )
 
 
 def _check_depth(value: Any) -> None:
@@ -189,15 +221,51 @@ def _converter(owner: type, spec: FieldSpec) -> Convert:
     if not spec.repeated:
         return one
     zero = _element_zero(spec)
+    columns = _columns_of(spec.of) if spec.kind is Kind.MESSAGE else None
 
     def convert_list(value: Any, depth: int) -> Any:
         if type(value) is not list:
             raise InvalidRequest(wrong_type(value, LIST))
         if len(value) == 1 and value[0] is not None:  # the common case; a comprehension costs a call
             return [one(value[0], depth)]
+        if columns and len(value) >= _MIN_COLUMN_ITEMS and depth <= MAX_NESTING:
+            with suppress(TypeError, ValueError):
+                return list(map(zero, *_read_columns(value, columns)))
         return [zero() if item is None else one(item, depth) for item in value]
 
     return convert_list
+
+
+def _columns_of(cls: Any) -> dict[str, Kind] | None:
+    """Return the kinds of a class's fields as they are declared, if ``_read_columns`` reads them all."""
+    plain = {spec.name: spec.kind for spec in fields_of(cls) if not (spec.repeated or spec.oneof)}
+    names = [field.name for field in dataclasses.fields(cls)]
+    is_plain = all(plain.get(name) in (Kind.BYTES, Kind.INT64) for name in names)
+    return {name: plain[name] for name in names} if is_plain else None
+
+
+def _read_columns(objects: list[Any], kinds: dict[str, Kind]) -> Iterator[list[Any]]:
+    """Convert one field of all objects at a time, which needs no call of a Python function for each value.
+
+    Raises TypeError or ValueError unless the objects are written exactly as a member writes them.
+    """
+    if {*map(type, objects)} != {dict} or not (present := set().union(*objects)) <= kinds.keys():
+        raise ValueError
+    low, high = RANGES[Kind.INT64]
+    for name, kind in kinds.items():
+        if name not in present:
+            yield [ZERO[kind]] * len(objects)
+            continue
+        texts = list(map(dict.get, objects, repeat(name), repeat("" if kind is Kind.BYTES else "0")))
+        if {*map(type, texts)} != {str}:
+            raise ValueError
+        if kind is Kind.BYTES:
+            yield [a2b_base64(text, strict_mode=True) for text in texts]
+            continue
+        numbers = list(map(int, texts))
+        if list(map(repr, numbers)) != texts or min(numbers) < low or max(numbers) > high:
+            raise ValueError
+        yield numbers
 
 
 def _element_zero(spec: FieldSpec) -> Callable[[], Any]:
@@ -225,6 +293,8 @@ def _to_bytes(value: Any, depth: int) -> bytes:
             return decode_base64(value)
         except IllegalBase64 as error:
             raise InvalidRequest(f"{error}: {BASE64_ADVICE}") from None
+    if type(value) is bytes:  # from ``_cut_long_values``
+        return value
     if type(value) is list:
         return bytes([_to_byte(item) for item in value])
     raise InvalidRequest(wrong_type(value, "[]uint8"))
