@@ -6,30 +6,22 @@ The fleet runs in a process of its own and only counts its events, so that the m
 import asyncio
 import multiprocessing
 import selectors
-import socket
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from multiprocessing.sharedctypes import Synchronized
 from typing import NamedTuple
 
-from systems import HOST, BenchError, Member
+from grpc_client import Connection, framed
+from systems import BenchError, Member
 
 from raftkv.client import Client
 from raftkv.errors import RaftKvError
-from raftkv.schema import protobuf
 from raftkv.schema.watch import WatchCreateRequest, WatchRequest
-from raftkv.server.api.grpc import frames
-from raftkv.server.api.grpc.frames import CONNECTION, FRAME_HEADER_BYTES, Flag, FrameType, Setting
-from raftkv.server.api.grpc.message_reader import prefix
 
 PREFIX, PREFIX_END = b"watched/", b"watched0"
 WRITERS = 64
-STREAM = 1
-WINDOW = (1 << 31) - (1 << 17)
-"""A client's flow control window. No run sends that much to one client, so it is never updated."""
-
 PROBE_SECONDS = 0.05
 PATIENCE_SECONDS = 30.0
 """A round ends after this long, even if the fleet still lacks events."""
@@ -60,69 +52,32 @@ class Result(NamedTuple):
     puts_per_second: float
 
 
-class Connection:
-    """A gRPC connection with one watch on the prefix."""
-
-    def __init__(self, port: int, *, prev_kv: bool) -> None:
-        self.socket = socket.create_connection((HOST, port))
-        self.is_created = False
-        self._frames = self._tail = b""
-        request = protobuf.encode(WatchRequest(WatchCreateRequest(PREFIX, PREFIX_END, prev_kv=prev_kv)))
-        fields = {":method": "POST", ":scheme": "http", ":path": "/etcdserverpb.Watch/Watch"}
-        fields |= {":authority": HOST, "content-type": "application/grpc", "te": "trailers"}
-        self.socket.sendall(
-            frames.PREFACE
-            + frames.settings({Setting.INITIAL_WINDOW_SIZE: WINDOW})
-            + frames.window_update(CONNECTION, WINDOW)
-            + frames.header_block(STREAM, b"".join(frames.header(*field) for field in fields.items()))
-            + frames.frame(FrameType.DATA, 0, STREAM, prefix(len(request)) + request)
-        )
-
-    def read(self) -> int:
-        """Take the frames that have arrived, and return the number of keys in them."""
-        if not (received := self.socket.recv(1 << 18)):
-            raise BenchError("the member closed a connection")
-        data, start, payloads = self._frames + received, 0, [self._tail]
-        while len(data) - start >= FRAME_HEADER_BYTES:
-            size, kind, flags, _ = frames.read_frame_header(data, start)
-            if len(data) < (end := start + FRAME_HEADER_BYTES + size):
-                break
-            payload, start = data[end - size : end], end
-            if kind == FrameType.DATA:
-                self.is_created = True
-                payloads.append(payload)
-            elif kind in (FrameType.SETTINGS, FrameType.PING) and not flags & Flag.ACK:
-                answer = payload if kind == FrameType.PING else b""
-                self.socket.sendall(frames.frame(kind, Flag.ACK, CONNECTION, answer))
-        messages = b"".join(payloads)
-        self._frames, self._tail = data[start:], messages[1 - len(PREFIX) :]  # a key may span two reads
-        return messages.count(PREFIX)
-
-
-def _count_keys(port: int, load: Load, keys: "Synchronized[int]", ready: Callable[[], None]) -> None:
+def _count_keys(
+    port: int, watches: Sequence[WatchCreateRequest], keys: "Synchronized[int]", ready: Callable[[], None]
+) -> None:
     selector = selectors.DefaultSelector()
-    for _ in range(load.clients):
-        connection = Connection(port, prev_kv=load.prev_kv)
-        while not connection.is_created:
-            connection.read()
+    for watch in watches:
+        connection = Connection(port)
+        connection.open("Watch/Watch", framed(WatchRequest(watch)))
+        while not connection.read():
+            continue
         selector.register(connection.socket, selectors.EVENT_READ, connection)
     ready()
     while True:
-        keys.value += sum(key.data.read() for key, _ in selector.select())
+        keys.value += sum(key.data.count(PREFIX) for key, _ in selector.select())
 
 
 @contextmanager
-def watching(member: Member, load: Load) -> Iterator[Callable[[], int]]:
-    """Run the fleet during the block. Yields a function that returns how many events it has received."""
+def watching(member: Member, watches: Sequence[WatchCreateRequest]) -> Iterator[Callable[[], int]]:
+    """Run a client for each watch during the block. Yields a function that counts their events in PREFIX."""
     context = multiprocessing.get_context("fork")
     keys, ready = context.Value("q"), context.Event()
-    port = int(member.url.rpartition(":")[2])
-    process = context.Process(target=_count_keys, args=(port, load, keys, ready.set))
+    process = context.Process(target=_count_keys, args=(member.port, watches, keys, ready.set))
     process.start()
     try:
         if not ready.wait(PATIENCE_SECONDS):
             raise BenchError(f"{member.system} did not create the fleet's watches")
-        yield lambda: keys.value // (2 if load.prev_kv else 1)
+        yield lambda: keys.value // (2 if watches[0].prev_kv else 1)
         if not process.is_alive():
             raise BenchError("the fleet failed")
     finally:
@@ -210,5 +165,6 @@ def measure(leader: Member, member: Member, load: Load) -> Result:
     if load.prev_kv:
         asyncio.run(_put_keys(leader.url, load))
     member.wait_readable()
-    with watching(member, load) as events:
+    watch = WatchCreateRequest(PREFIX, PREFIX_END, prev_kv=load.prev_kv)
+    with watching(member, [watch] * load.clients) as events:
         return asyncio.run(_measure(leader, member, load, events))

@@ -1,20 +1,41 @@
-"""Compares the start of one member, by ``raftkv-etcd`` in an empty directory, with etcd's.
+"""Compares the start of one member and of some commands with that of etcd and etcdctl.
 
-Each round starts one system and then the other, polls a linearizable read every 10 ms, and then writes a key.
-A row shows the round with the median ratio. etcd waits for a random part of its election timeout, so use many
-rounds. ``--baseline`` puts another checkout of raftkv in etcd's place.
+Each round takes one system and then the other. It starts a member in an empty directory, for raftkv with
+``raftkv-etcd``, polls a linearizable read every 10 ms, and writes a key. Then it runs each command against
+that member; etcdctl must be beside etcd. A row shows the round with the median ratio. etcd waits for a random
+part of its election timeout, so use many rounds. ``--baseline`` puts another checkout of raftkv in etcd's
+place.
 """
 
 import argparse
 import compileall
 import shutil
+import subprocess
 import sys
 import time
 from pathlib import Path
 
-from systems import ROOT, Member, System, add_comparison_arguments, median_round, new_parser, run, versions
+from generator import children_cpu_seconds
+from systems import (
+    ROOT,
+    BenchError,
+    Member,
+    System,
+    add_comparison_arguments,
+    environment,
+    find_etcd,
+    median_round,
+    new_parser,
+    run,
+    versions,
+)
 
-ROWS = ("CPU time until the first read, s", "time until the first write, s")
+COMMANDS = ("put key value", "get key", "snapshot save backup")
+ROWS = (
+    "CPU time until the first read, s",
+    "time until the first write, s",
+    *(f"CPU time of `{words}`, s" for words in COMMANDS),
+)
 
 
 class Replacement(Member):
@@ -25,7 +46,19 @@ class Replacement(Member):
         return super().program() if self.system == "etcd" else [sys.executable, "-P", "-c", code]
 
 
-def start(system: System, checkout: Path, directory: Path) -> tuple[float, float]:
+def command_cpu_seconds(member: Member, checkout: Path, words: str) -> float:
+    is_etcd = member.system == "etcd"
+    program = [str(Path(find_etcd()).with_name("etcdctl"))] if is_etcd else [sys.executable, "-m", "raftkv"]
+    command, before = [*program, "--endpoints", member.url, *words.split()], children_cpu_seconds()
+    done = subprocess.run(
+        command, cwd=member.directory, env=environment(checkout), capture_output=True, text=True, check=False
+    )
+    if done.returncode:
+        raise BenchError(f"{member.system}: {words} failed: {done.stderr.strip()}")
+    return children_cpu_seconds() - before
+
+
+def start(system: System, checkout: Path, directory: Path) -> list[float]:
     member = Replacement(system, "n1", directory, checkout)
     begin = time.perf_counter()
     try:
@@ -33,7 +66,8 @@ def start(system: System, checkout: Path, directory: Path) -> tuple[float, float
         member.wait_readable()
         cpu = member.cpu_seconds()
         member.post("/v3/kv/put", {"key": "a2V5"})
-        return cpu, time.perf_counter() - begin
+        seconds = time.perf_counter() - begin
+        return [cpu, seconds, *(command_cpu_seconds(member, checkout, words) for words in COMMANDS)]
     finally:
         member.kill()
         shutil.rmtree(directory)
@@ -48,7 +82,7 @@ def main(directory: Path, options: argparse.Namespace) -> None:
     print(f"| --- |{' ---: |' * 4}")
     for place, name in enumerate(ROWS):
         theirs, ours, ratios = median_round([(one[place], other[place]) for one, other in rounds])
-        print(f"| {name} | {theirs:.2f} | {ours:.2f} | {' | '.join(ratios)} |")
+        print(f"| {name} | {theirs:.3f} | {ours:.3f} | {' | '.join(ratios)} |")
     print(f"\n{versions(options.baseline)}")
 
 

@@ -257,8 +257,7 @@ class Cluster:
 
 def cpu_seconds(pid: int) -> float:
     """Return the user and system CPU time of a process."""
-    fields = Path(f"/proc/{pid}/stat").read_text(encoding="ascii").rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    return time.clock_gettime(~pid << 3 | 2)  # Linux's clock_getcpuclockid; /proc counts only in 10 ms
 
 
 def fsync_loop(directory: Path) -> float:
