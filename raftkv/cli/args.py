@@ -3,7 +3,7 @@
 import argparse
 import os
 import sys
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import cache
 from importlib import import_module
 from itertools import islice, takewhile
@@ -221,11 +221,8 @@ class Parser(argparse.ArgumentParser):
 
     def _subcommand_first(self, words: list[str]) -> list[str]:
         """Move the name of the subcommand before any of its options."""
-        subcommands, index = self.subcommands(), 0
-        actions = [action for parser in subcommands.values() for action in parser.arguments()]
-        with_value = {flag for action in actions if action.nargs is None for flag in action.option_strings}
-        while index < len(words) and words[index].startswith("-"):
-            index += 2 if words[index] in with_value else 1
+        subcommands = self.subcommands()
+        index = after_options(words, (one for parser in subcommands.values() for one in parser.arguments()))
         if index < len(words) and words[index] in subcommands:
             return [words[index], *words[:index], *words[index + 1 :]]
         return words
@@ -283,6 +280,15 @@ class Parser(argparse.ArgumentParser):
                 if action is not None and action.nargs is None:
                     options += islice(rest, 1)
         return [*options, "--", *positionals] if positionals else options
+
+
+def after_options(words: Sequence[str], actions: Iterable[argparse.Action]) -> int:
+    """Return the index of the first word that is neither an option nor the value of one of ``actions``."""
+    with_value = {flag for action in actions if action.nargs is None for flag in action.option_strings}
+    index = 0
+    while index < len(words) and words[index].startswith("-"):
+        index += 2 if words[index] in with_value else 1
+    return index
 
 
 def _closest(word: str, names: Collection[str]) -> list[str]:

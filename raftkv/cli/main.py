@@ -1,6 +1,8 @@
 """Entry point of the ``raftkv`` command: runs a subcommand, and reports its errors with advice."""
 
 import argparse
+import atexit
+import gc
 import os
 import signal
 import sys
@@ -15,9 +17,12 @@ from raftkv.cli.connection import (
 from raftkv.cli.encoding import escape_controls
 from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.output import discard_stdout, error_text, print_json
-from raftkv.cli.parser import build_parser
+from raftkv.cli.parser import CLIENT_SUBCOMMANDS, build_parser
 from raftkv.errors import RaftKvError
 from raftkv.platform.console import hint_options, prepare_streams
+
+GC_THRESHOLD_OBJECTS = 100_000
+"""New objects after which a client subcommand collects garbage: more than its imports create."""
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -26,7 +31,12 @@ def main(argv: Sequence[str] | None = None) -> int:
     prepare_streams()
     # Treat SIGTERM like Ctrl-C, so that an interrupted subcommand cleans up.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    return run_command_line(build_parser(words[0] if words else "", as_json=_requests_json(words)), words)
+    parser = build_parser(*words, as_json=_requests_json(words))
+    if argv is None and parser.subcommands().keys() <= CLIENT_SUBCOMMANDS:
+        # Collections during the imports and at the exit would take a fifth of a short command's time.
+        gc.set_threshold(GC_THRESHOLD_OBJECTS)
+        atexit.register(gc.freeze)
+    return run_command_line(parser, words)
 
 
 def _requests_json(words: Sequence[str]) -> bool:

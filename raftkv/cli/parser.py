@@ -15,6 +15,7 @@ from raftkv.cli.args import (
     LazyHandler,
     Parser,
     add_client_options,
+    after_options,
     client_subcommand,
     local_member,
     subcommand,
@@ -79,6 +80,8 @@ _TOOLS = Group(
 )
 GROUPS = (_LOCAL, _FAULTS, _KUBE, _KEYS, _ADMIN, _SERVER, _LAB, _COURSE, _TOOLS)
 
+CLIENT_SUBCOMMANDS = frozenset(_KEYS.names + _ADMIN.names)
+
 ALIASES = ("test",)
 """Subcommands that are another spelling of one in ``GROUPS``. The overview and the manual leave them out."""
 
@@ -99,15 +102,15 @@ def cluster_flags(words: Sequence[str]) -> tuple[str, ...]:
             *_,
         ]:
             return ("--data", "--user")
-    if words[0] in (*_KEYS.names, *_ADMIN.names, "shell"):
+    if words[0] in (*CLIENT_SUBCOMMANDS, "shell"):
         return ("--data", "--user", "--endpoints")
     return ("--data",) if words[0] in _LOCAL.names + _FAULTS.names + _KUBE.names else ()
 
 
-def build_parser(first: str = "", *, as_json: bool = False) -> Parser:
+def build_parser(*words: str, as_json: bool = False) -> Parser:
     """Return the parser of the ``raftkv`` command. Parsing stores the subcommand's handler as ``run``.
 
-    ``first`` is the first word of the command line, if it is known. The parser may then contain only that
+    ``words`` are the start of the command line, if it is known. The parser may then contain only their
     subcommand, because building all of them takes longer than a request to a cluster. With ``as_json``, usage
     errors are printed as JSON.
     """
@@ -117,6 +120,7 @@ def build_parser(first: str = "", *, as_json: bool = False) -> Parser:
     parser.add_argument("--version", action="version", version=f"raftkv {__version__}")
     add_client_options(parser, with_defaults=True)
     subparsers = parser.add_subparsers(metavar="SUBCOMMAND", required=True, prog="raftkv")
+    first = next(iter(words[after_options(words, parser.arguments()) :]), "")
     if first in _KEYS.names:
         from raftkv.cli.kv import parser as kv
 

@@ -61,6 +61,26 @@ def test_client_subcommands_do_not_import_the_server() -> None:
     assert done.stdout.splitlines()[-1] == "[]"
 
 
+def test_snapshot_save_does_not_import_the_server() -> None:
+    code = (
+        "import sys, raftkv.cli.admin.snapshot; "
+        "print(sorted({'asyncio', 'raftkv.schema', 'raftkv.server.state'} & {*sys.modules}))"
+    )
+    assert subprocess.check_output([sys.executable, "-c", code], env=environment(), text=True) == "[]\n"
+
+
+def test_client_subcommand_collects_no_garbage_until_it_exits() -> None:
+    code = (
+        "import atexit, gc; from raftkv.cli.main import main; "
+        "count = lambda: gc.get_stats()[1]['collections']; gc.collect(); before = count(); "
+        "atexit.register(lambda: print(count() - before, gc.get_freeze_count() > 9999)); "
+        "main()"
+    )
+    command = [sys.executable, "-c", code, "--endpoints", "127.0.0.1:1", "get", "k"]
+    done = subprocess.run(command, env=environment(), capture_output=True, text=True, check=True)
+    assert done.stdout == "0 True\n"
+
+
 def test_get_imports_no_heavy_modules() -> None:
     """Each of these modules would add a tenth or more to its run time.
 

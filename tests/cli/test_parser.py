@@ -192,6 +192,14 @@ def test_frequent_subcommands_build_only_their_own_parser(name):
     assert list(build_parser(name).subcommands()) == [name]
 
 
+@pytest.mark.parametrize("options", ["--endpoints put", "--endpoints=put --hex", "-w json --password -x"])
+def test_options_before_the_subcommand_do_not_make_it_build_other_parsers(options):
+    words = [*options.split(), "get", "put"]
+    parser = build_parser(*words)
+    assert list(parser.subcommands()) == ["get"]
+    assert parser.parse_args(words).key == build_parser().parse_args(words).key == "put"
+
+
 def test_client_options_are_accepted_before_the_subcommand() -> None:
     arguments = build_parser().parse_args(["-w", "table", "--hex", "lease", "list"])
     assert (arguments.write_out, arguments.hex, arguments.json, arguments.endpoint) == (

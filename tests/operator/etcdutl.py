@@ -9,7 +9,8 @@ from dataclasses import dataclass
 
 from raftkv.schema import protobuf
 from raftkv.schema.base import bytes_, uint64
-from raftkv.server.backup import SEAL_BYTES, load_backup, write_etcd_backup
+from raftkv.server.backup import load_backup, write_etcd_backup
+from raftkv.server.backup_file import SEAL_BYTES
 from raftkv.server.datadir.bootstrap import bootstrap_members
 from raftkv.server.etcd_format.restored import FIRST_SEGMENT
 

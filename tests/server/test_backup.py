@@ -12,7 +12,8 @@ from raftkv import errors
 from raftkv.errors import BackupNotSealed, ConfigError, FormatTooNew, NoSpace, SnapshotDamaged, StorageError
 from raftkv.raft import Configuration, HardState, Snapshot
 from raftkv.schema.kv import PutRequest, RangeRequest
-from raftkv.server.backup import SEAL_BYTES, load_backup, open_backup, read_backup, restore
+from raftkv.server.backup import load_backup, open_backup, restore
+from raftkv.server.backup_file import SEAL_BYTES, read_backup
 from raftkv.server.config import Config, cluster_id, member_id
 from raftkv.server.datadir.layout import locked
 from raftkv.server.state.commands import ExpireLease, RequestId, encode_command
@@ -85,7 +86,7 @@ def test_read_backup_reports_metadata_size_and_seal(snapshot: bytes, write: Call
 def test_large_backup_is_read_in_chunks(
     write: Callable[[bytes], Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("raftkv.server.backup._READ_BYTES", 1000)
+    monkeypatch.setattr("raftkv.server.backup_file._READ_BYTES", 1000)
     machine = machine_with_data(2000)
     path = write(sealed(snapshot_of(machine)))
     assert load_backup(path).digest() == machine.digest()

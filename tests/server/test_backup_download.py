@@ -10,8 +10,9 @@ from io import BufferedReader
 import pytest
 
 from raftkv.errors import NotABackup, SnapshotDamaged
-from raftkv.server.backup import SEAL_BYTES, load_backup, verify_backup
+from raftkv.server.backup import load_backup
 from raftkv.server.backup_download import DownloadReader
+from raftkv.server.backup_file import SEAL_BYTES, verify_backup
 from tests.cli.command import Here
 from tests.cli.fake_member import closed_url
 from tests.server.backups import machine_with_data, sealed, snapshot_of

@@ -102,7 +102,7 @@ def _add_snapshot(subparsers: Any) -> None:
     text = "verify a backup, and print its hash, revision, key count and size"
     client_subcommand(snapshot, "status", text, LazyHandler("admin.snapshot.status"), file)
     text = "create the data directory for one member of a new cluster from a backup"
-    restore = LazyHandler("admin.snapshot.restore_member")
+    restore = LazyHandler("admin.restore.restore_member")
     _add_restore_arguments(subcommand(snapshot, "restore", text, restore, file, JSON, intermixed=True))
     text = "make a member of the local cluster take a Raft snapshot now"
     take = LazyHandler("cluster.members.run", "take_snapshot")

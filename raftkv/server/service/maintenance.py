@@ -44,6 +44,7 @@ from raftkv.schema.maintenance import (
     StatusResponse,
 )
 from raftkv.server.auth.principal import current_principal
+from raftkv.server.etcd_format import SECTOR_BYTES
 from raftkv.server.node.node import Node
 from raftkv.server.node.snapshots.snapshotter import Backup
 from raftkv.server.service.header import current_header, fill_header, new_header
@@ -61,9 +62,6 @@ EMPTY_BYTES = 4096
 
 BLOB_BYTES = 32 * 1024
 """Size of one chunk of a backup stream, as in etcd."""
-
-SECTOR_BYTES = 512
-"""A backup is padded to a multiple of this. etcdctl detects the trailing checksum from the file size."""
 
 LEADER_POLL_SECONDS = 0.01
 """Interval at which ``move_leader`` polls the leader: no event reports an aborted transfer."""

@@ -16,7 +16,7 @@ from raftkv.cli.main import main
 from raftkv.cli.output import format_size
 from raftkv.client import NoAnswer, Refused, SyncClient, WrongAnswer
 from raftkv.lab.cluster.processes import wait_until
-from raftkv.server.backup import SEAL_BYTES, verify_backup
+from raftkv.server.backup_file import SEAL_BYTES, verify_backup
 from tests.cli.command import SECONDS, Command, environment
 from tests.cli.fake_member import closed_url
 from tests.server.backups import machine_with_data, sealed, snapshot_of
