@@ -392,7 +392,7 @@ class Node:
 
     def etcd_backup(self) -> AbstractAsyncContextManager[Backup]:
         """Like ``backup``, in etcd's format."""
-        return self.snapshotter.etcd_backup()
+        return self.snapshotter.etcd_backup(self.scheduler.is_busy)
 
     def snapshots(self) -> Sequence[SnapshotRef]:
         """Return the snapshots that this member keeps, oldest first."""

@@ -105,6 +105,10 @@ class Scheduler:
         if type(response) is not TxnResponse:
             self._txns_yield_until = self._slices_yield_until
 
+    def is_busy(self) -> bool:
+        """Return whether a small request was served so recently that sliced work backs off."""
+        return self._loop.time() < self._slices_yield_until
+
     # ---------------------------------------------------------------- large txns
 
     def admit(

@@ -21,7 +21,7 @@ from raftkv.schema.maintenance import (
     SnapshotRequest,
     StatusRequest,
 )
-from raftkv.server.service.maintenance import SECTOR_BYTES
+from raftkv.server.etcd_format import SECTOR_BYTES
 from raftkv.server.storage.snapshot_format import SnapshotDecoder
 from raftkv.text.values import plain
 

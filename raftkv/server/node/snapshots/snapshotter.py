@@ -172,15 +172,17 @@ class Snapshotter:
             self.clean_up()
 
     @asynccontextmanager
-    async def etcd_backup(self) -> AsyncIterator[Backup]:
-        """Like ``backup``, but the file is an etcd database."""
+    async def etcd_backup(self, is_busy: Callable[[], bool]) -> AsyncIterator[Backup]:
+        """Like ``backup``, but the file is an etcd database. It pauses only while ``is_busy()``."""
         scratch = None
         try:
             scratch = await self._store.create_scratch()
             with self._latency.timed("snapshot cut"):
                 view = EtcdView(self._machine)
             with closing(view):
-                await self._write(view.writes(), lambda write: scratch.write(*write), EXPORT_PAUSE_RATIO)
+                await self._write(
+                    view.writes(), lambda write: scratch.write(*write), EXPORT_PAUSE_RATIO, is_busy
+                )
             yield Backup(scratch.file, scratch.size)
         finally:
             if scratch is not None:
@@ -367,7 +369,11 @@ class Snapshotter:
         return _Dump(draft, view.keys)
 
     async def _write(
-        self, blocks: Iterator[T], write: Callable[[T], Awaitable[None]], pause_ratio: float
+        self,
+        blocks: Iterator[T],
+        write: Callable[[T], Awaitable[None]],
+        pause_ratio: float,
+        is_busy: Callable[[], bool] = lambda: True,
     ) -> None:
         """Produce and write one block at a time, with a pause after each."""
         loop = asyncio.get_running_loop()
@@ -379,4 +385,4 @@ class Snapshotter:
             if block is None:
                 return
             await write(block)
-            await asyncio.sleep(pause_ratio * took)
+            await asyncio.sleep(pause_ratio * took if is_busy() else 0)

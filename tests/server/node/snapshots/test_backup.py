@@ -2,6 +2,7 @@
 
 import asyncio
 from pathlib import Path
+from unittest.mock import MagicMock
 
 import pytest
 
@@ -114,3 +115,16 @@ async def test_etcd_backup_holds_the_state_at_its_start_and_pins_nothing_while_i
             data = await backup.file.read(0, backup.size)
         assert list(etcd_reader(data).load().store.content()) == before
         await until_no_file_is_left(cluster)
+
+
+@pytest.mark.parametrize("has_clients", [False, True])
+async def test_etcd_backup_pauses_only_for_other_clients(tmp_path: Path, monkeypatch, has_clients) -> None:
+    ratio = MagicMock()
+    ratio.__mul__.return_value = 0
+    monkeypatch.setattr("raftkv.server.node.snapshots.snapshotter.EXPORT_PAUSE_RATIO", ratio)
+    async with LoopbackCluster(tmp_path, size=1) as cluster:
+        node = cluster.node(1)
+        if has_clients:
+            node.scheduler.record_small_request()
+        async with node.etcd_backup():
+            assert ratio.__mul__.called == has_clients
