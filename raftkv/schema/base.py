@@ -142,6 +142,7 @@ def forward(name: str) -> Any:
     return name
 
 
+@cache
 def fields_of(cls: type) -> tuple[FieldSpec, ...]:
     """Return the declared fields of a message class, ordered by field number."""
     specs = []

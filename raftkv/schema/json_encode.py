@@ -13,9 +13,14 @@ from typing import Any
 
 from raftkv.schema.base import FieldSpec, Kind, fields_of, is_flat
 from raftkv.schema.codegen import link, make_function
+from raftkv.schema.rows import Layout, Rows, source_of
+from raftkv.schema.size import size_bound
 
 Write = Callable[[Any], bytes]
 CHUNK_BYTES = 64 * 1024
+
+SMALL_ITEM_BYTES = 4096
+"""An item of a list, such as an operation of a txn, is encoded whole up to this size in protobuf."""
 
 _HTML_SAFE = str.maketrans({c: f"\\u{ord(c):04x}" for c in "<>&\u2028\u2029"})
 
@@ -28,9 +33,9 @@ def encode(message: Any) -> bytes:
 def encode_chunks(message: Any, chunk_bytes: int = CHUNK_BYTES) -> Iterator[bytes]:
     """Yield a message's JSON text in chunks of about ``chunk_bytes``, so that it is never encoded whole.
 
-    A chunk exceeds that size only by its last field (a value has at most 1.5 MiB before base64). This
-    consumes the message: its lists of sub-messages are emptied along the way, because freeing a million pairs
-    in one step takes 30 ms.
+    A chunk exceeds that size only by its last field, small item or run of rows (a value has at most 1.5 MiB
+    before base64). This consumes the message: its lists of sub-messages are emptied along the way, because
+    freeing a million pairs in one step takes 30 ms.
     """
     pending: list[bytes] = []
     size = 0
@@ -51,8 +56,8 @@ def quote(text: str) -> bytes:
 
 
 @cache
-def encoder_of(cls: type) -> Write:
-    """Generate the encoder for a message class."""
+def encoder_of(cls: type, layout: Layout | None = None) -> Write:
+    """Generate the encoder for a message class, or for its rows."""
     namespace: dict[str, Any] = {"base64": b2a_base64}
     lines = ["parts = []"]
     for index, spec in enumerate(fields_of(cls)):
@@ -61,7 +66,7 @@ def encoder_of(cls: type) -> Write:
             link(namespace, f"encode{index}", encoder_of, spec.of)
         form, value = _INLINED.get((spec.kind, spec.repeated), ("%s", "write{}(value)"))
         # a sub-message is truthy even if all its fields are zero
-        lines.append(f"if value := message.{spec.name}:")
+        lines.append(f"if value := {source_of(spec.name, layout)}:")
         lines.append(f"    parts.append(b'\"{spec.name}\":{form}' % {value.format(index)})")
     lines.append("return b'{%s}' % b','.join(parts)")
     encode_fields: Write = make_function(f"encode_{cls.__name__}", "message", lines, namespace)
@@ -136,12 +141,17 @@ def _value_pieces(spec: FieldSpec, value: Any) -> Iterator[bytes]:
         yield _writer(spec)(value)
     elif not spec.repeated:
         yield from _pieces(value)
+    elif type(value) is Rows:
+        for number, run in enumerate(value.drain()):
+            yield b"," if number else b"["
+            yield b",".join(map(encoder_of(spec.of, value.layout), run))
+        yield b"]"
     else:
         yield b"["
         value.reverse()
-        write = encoder_of(spec.of) if spec.of is not None and is_flat(spec.of) else None
+        write, has_flat_items = encoder_of(spec.of), is_flat(spec.of)
         while value:
-            if write is not None:
+            if has_flat_items or size_bound(value[-1], SMALL_ITEM_BYTES) <= SMALL_ITEM_BYTES:
                 yield write(value.pop())
             else:
                 yield from _pieces(value.pop())

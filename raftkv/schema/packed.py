@@ -61,7 +61,7 @@ def packer_of(cls: type) -> Packer:
 @cache
 def unpacker_of(cls: type[M]) -> Callable[[Sequence[Any]], M]:
     """Generate the unpacking function for a message class."""
-    specs = fields_of(cls)
+    specs = fields_of(cls)  # type: ignore[arg-type]  # mypy: a class is hashable
     namespace: dict[str, Any] = {"cls": cls, "refuse": partial(_reject, cls), "unpack_list": _unpack_list}
     namespace["absent"] = tuple(map(_absent, specs))
     names = [f"v{index}" for index in range(len(specs))]

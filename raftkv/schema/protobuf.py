@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 from raftkv.errors import InvalidRequest, TooManyOps
 from raftkv.schema.base import ZERO, FieldSpec, Kind, fields_of
 from raftkv.schema.codegen import link, make_function
+from raftkv.schema.rows import Layout, Rows, source_of
 
 M = TypeVar("M")
 Encode = Callable[[Any], bytes]
@@ -44,6 +45,17 @@ _VARINT_OF_VALUE = (
 """Source of an expression for a varint. Up to 28 bits it uses the tables, because each key in a list has its
 own revisions, which would miss the cache of ``varint``."""
 
+_ENCODE_ITEMS = """\
+if type(value) is Rows:
+    encode_row = encoder_of(class{index}, value.layout, {tag!r})
+    for run in value.runs():
+        parts.append(value.cache.encode(run, encode_row))
+else:
+    last = None
+    for item in value:
+        if item is not last:  # the puts of a txn share one response
+            last, data = item, {content}"""
+
 _MASK = (1 << 64) - 1
 _SIGN = 1 << 63
 
@@ -71,17 +83,25 @@ def varint(number: int) -> bytes:
 
 
 @cache
-def encoder_of(cls: type) -> Encode:
-    """Generate the encoder for a message class."""
+def encoder_of(cls: type, layout: Layout | None = None, tag: bytes = b"") -> Encode:
+    """Generate the encoder for a message class, or for its rows as the items of the field with ``tag``."""
     namespace: dict[str, Any] = {"varint": varint, "short_varints": _SHORT_VARINTS, "low_groups": _LOW_GROUPS}
+    namespace |= {"Rows": Rows, "encoder_of": encoder_of}
     lines = ["parts = []"]
     for index, spec in enumerate(fields_of(cls)):
         if spec.kind is Kind.MESSAGE:
             link(namespace, f"encode{index}", encoder_of, spec.of)
-        lines += [f"value = message.{spec.name}", "if value:", *_indented(_encode_lines(spec, index))]
-    encode_fields: Encode = make_function(
-        f"encode_{cls.__name__}", "message", [*lines, "return b''.join(parts)"], namespace
-    )
+            namespace[f"class{index}"] = spec.of
+        lines += [f"if value := {source_of(spec.name, layout)}:", *_indented(_encode_lines(spec, index))]
+    if tag:
+        lines += [
+            "data = b''.join(parts)",
+            "size = len(data)",
+            f"return {tag!r} + ({_VARINT_OF_SIZE}) + data",
+        ]
+    else:
+        lines.append("return b''.join(parts)")
+    encode_fields: Encode = make_function(f"encode_{cls.__name__}", "message", lines, namespace)
     return encode_fields
 
 
@@ -105,7 +125,8 @@ def _encode_lines(spec: FieldSpec, index: int) -> list[str]:
     append_tag = f"parts.append({tag_of(spec)!r})"
     append_data = [append_tag, "size = len(data)", f"parts.append({_VARINT_OF_SIZE})", "parts.append(data)"]
     if content and spec.repeated:
-        return ["for item in value:", *_indented([f"data = {content % 'item'}", *append_data])]
+        items = _ENCODE_ITEMS.format(index=index, tag=tag_of(spec), content=content % "item")
+        return [*items.splitlines(), *_indented(_indented(append_data))]
     if content:
         return [f"data = {content % 'value'}", *append_data]
     if spec.repeated:
@@ -138,8 +159,20 @@ position += 1
 if tag > 127:
     tag, position = read_varint(data, position - 1, end)"""
 
+_READ_LENGTH = """\
+start = position + 1
+if start >= end:
+    size = end
+elif (size := data[position]) > 127:
+    size = size & 127 | data[start] << 7 if data[start] < 128 else end
+    start += 1
+if start + size > end:
+    start, position = read_length(data, position, end)
+else:
+    position = start + size"""
+"""Source that reads a valid length below 16 KiB without a call. ``size = end`` stands for any other."""
+
 _READ_SUB_MESSAGE = """\
-start, position = read_length(data, position, end)
 bounds.nesting -= 1
 if not bounds.nesting:
     raise InvalidRequest("proto: exceeded max depth")
@@ -203,11 +236,12 @@ def _read_lines(spec: FieldSpec, index: int) -> list[str]:
     if spec.kind is Kind.MESSAGE:
         # As in Go, a repeated occurrence is merged into the earlier one, except in a list or a oneof.
         earlier = "" if spec.repeated or spec.oneof else f"message.{spec.name} or "
-        return _READ_SUB_MESSAGE.format(initial=f"{earlier}class{index}()", index=index).splitlines()
+        read = _READ_SUB_MESSAGE.format(initial=f"{earlier}class{index}()", index=index)
+        return [*_READ_LENGTH.splitlines(), *read.splitlines()]
     if spec.kind in _NUMBERS:
         return ["number, position = read_varint(data, position, end)", f"value = convert{index}(number)"]
     to_text = ".decode('utf-8', 'replace')" if spec.kind is Kind.STRING else ""
-    return ["start, position = read_length(data, position, end)", f"value = data[start:position]{to_text}"]
+    return [*_READ_LENGTH.splitlines(), f"value = data[start:position]{to_text}"]
 
 
 def _store_lines(spec: FieldSpec, specs: Iterable[FieldSpec]) -> list[str]:
@@ -235,17 +269,10 @@ def _read_varint(data: bytes, position: int, end: int) -> tuple[int, int]:
 
 def _read_length(data: bytes, position: int, end: int) -> tuple[int, int]:
     """Read a length prefix, and return the start and end of the content that follows it."""
-    if position < end and data[position] < 128:
-        start = position + 1
-        stop = start + data[position]
-    elif position + 1 < end and data[position + 1] < 128:  # below 16 KiB, as most values are
-        start = position + 2
-        stop = start + (data[position] & 127 | data[position + 1] << 7)
-    else:
-        length, start = _read_varint(data, position, end)
-        if length >= _SIGN:
-            raise InvalidRequest("proto: negative length found during unmarshaling")
-        stop = start + length
+    length, start = _read_varint(data, position, end)
+    if length >= _SIGN:
+        raise InvalidRequest("proto: negative length found during unmarshaling")
+    stop = start + length
     if stop > end:
         raise InvalidRequest("unexpected EOF")
     return start, stop

@@ -7,6 +7,7 @@ from typing import Any
 from raftkv.schema.base import FieldSpec, Kind, fields_of, is_flat
 from raftkv.schema.codegen import link, make_function
 from raftkv.schema.protobuf import encode, encoder_of, tag_of, varint
+from raftkv.schema.rows import Rows
 from raftkv.schema.size import encoded_size, sizer_of, varint_size
 
 STEP_ITEMS = 2000
@@ -26,10 +27,6 @@ OWN_PIECE_BYTES = 2 * 1024
 
 It would otherwise overfill a piece, which a client that does not read keeps in memory.
 """
-
-
-_known_fields = cache(fields_of)
-"""Cached, because this lookup dominated the time for a message with thousands of sub-messages."""
 
 
 def size_in_steps(message: Any, sizes: dict[int, int]) -> Generator[None, None, int]:
@@ -53,7 +50,7 @@ def size_in_steps(message: Any, sizes: dict[int, int]) -> Generator[None, None, 
 def _measure(message: Any, sizes: dict[int, int]) -> Generator[int, None, int]:
     """Compute a message's size. Yield the work that each part has taken, counted in list elements."""
     total = 0
-    for spec in _known_fields(message.__class__):
+    for spec in fields_of(message.__class__):
         value = getattr(message, spec.name)
         if not value:
             continue
@@ -67,6 +64,8 @@ def _measure(message: Any, sizes: dict[int, int]) -> Generator[int, None, int]:
                     size = sizes[id(item)] = yield from _measure(item, sizes)
                 total += tag + varint_size(size) + size
                 yield STEP_ITEMS // STEP_MESSAGES
+        elif type(value) is Rows:
+            total += yield from _measure_rows(spec, value)
         elif spec.kind is Kind.MESSAGE and spec.repeated:
             for start in range(0, len(value), STEP_ITEMS):
                 items = value[start : start + STEP_ITEMS]
@@ -74,6 +73,19 @@ def _measure(message: Any, sizes: dict[int, int]) -> Generator[int, None, int]:
                 yield len(items)
         else:
             total += encoded_size(_with_only(message, spec, value))
+    return total
+
+
+def _measure_rows(spec: FieldSpec, rows: Rows) -> Generator[int, None, int]:
+    total, tag = 0, tag_of(spec)
+    encode_row, size_of = encoder_of(spec.of, rows.layout, tag), sizer_of(spec.of, rows.layout)
+    for run in rows.runs():
+        if data := rows.cache.find(run, encode_row):
+            total += len(data)
+        else:
+            sizes = list(map(size_of, run))
+            total += len(tag) * len(run) + sum(map(len, map(varint, sizes))) + sum(sizes)
+        yield len(run)
     return total
 
 
@@ -110,33 +122,43 @@ def encode_pieces(message: Any, sizes: dict[int, int]) -> Iterator[bytes]:
 
 def _encode_into(piece: bytearray, message: Any, sizes: dict[int, int]) -> Iterator[bytes]:
     """Append a message to ``piece``. Whenever that is full, empty it and yield its content."""
-    for spec in _known_fields(message.__class__):
+    for spec in fields_of(message.__class__):
         value = getattr(message, spec.name)
         if not value:
             continue
         if spec.kind is not Kind.MESSAGE:
             piece += encode(_with_only(message, spec, value))
-            continue
-        encode_item, tag = encoder_of(spec.of), tag_of(spec)
-        own_piece_bytes = PIECE_BYTES if is_flat(spec.of) else OWN_PIECE_BYTES
-        items = value if spec.repeated else [value]
-        items.reverse()
-        while items:
-            item = items.pop()
-            piece += tag
-            if sizes and id(item) in sizes:
-                piece += varint(sizes[id(item)])
-                yield from _encode_into(piece, item, sizes)
-            else:
-                data = encode_item(item)
-                piece += varint(len(data))
-                if len(data) < own_piece_bytes:
-                    piece += data
-                else:  # a piece of its own saves two copies
-                    yield _take(piece)
-                    yield data
-            if len(piece) >= PIECE_BYTES:
+        elif type(value) is Rows:
+            yield _take(piece)
+            encode_row = encoder_of(spec.of, value.layout, tag_of(spec))
+            for run in value.drain():
+                yield value.cache.encode(run, encode_row)
+        else:
+            yield from _encode_items(piece, spec, value if spec.repeated else [value], sizes)
+
+
+def _encode_items(
+    piece: bytearray, spec: FieldSpec, items: list[Any], sizes: dict[int, int]
+) -> Iterator[bytes]:
+    encode_item, tag = encoder_of(spec.of), tag_of(spec)
+    own_piece_bytes = PIECE_BYTES if is_flat(spec.of) else OWN_PIECE_BYTES
+    items.reverse()
+    while items:
+        item = items.pop()
+        piece += tag
+        if sizes and id(item) in sizes:
+            piece += varint(sizes[id(item)])
+            yield from _encode_into(piece, item, sizes)
+        else:
+            data = encode_item(item)
+            piece += varint(len(data))
+            if len(data) < own_piece_bytes:
+                piece += data
+            else:  # a piece of its own saves two copies
                 yield _take(piece)
+                yield data
+        if len(piece) >= PIECE_BYTES:
+            yield _take(piece)
 
 
 def _take(piece: bytearray) -> bytes:

@@ -10,6 +10,7 @@ from typing import Any
 
 from raftkv.schema.base import FieldSpec, Kind, fields_of
 from raftkv.schema.codegen import link, make_function
+from raftkv.schema.rows import Layout, Rows, source_of
 
 Size = Callable[[Any], int]
 _UINT64_MASK = (1 << 64) - 1
@@ -17,10 +18,63 @@ _UINT64_MASK = (1 << 64) - 1
 _VARINT_BYTES = tuple((bits + 6) // 7 for bits in range(65))
 """The size of a positive number's varint, by its bit length. A lookup is faster than a call."""
 
+_MAX_FIELD_BYTES = 11
+"""The size of a field without its bytes, text or sub-message: a tag and the longest varint."""
+
 
 def encoded_size(message: Any) -> int:
     """Return the size of ``message`` in protobuf, in bytes."""
     return sizer_of(message.__class__)(message)
+
+
+def size_bound(message: Any, limit: int) -> int:
+    """Return an upper bound on the size of ``message``, or any number above ``limit`` if the bound is.
+
+    Every field counts, set or not, so the result also bounds the work of encoding. This is several times as
+    fast as ``encoded_size``, and stops at the limit.
+    """
+    return _bounder_of(message.__class__)(message, limit, _fixed_bytes(message.__class__))
+
+
+@cache
+def _fixed_bytes(cls: type) -> int:
+    return _MAX_FIELD_BYTES * len(fields_of(cls))
+
+
+@cache
+def _bounder_of(cls: type) -> Callable[[Any, int, int], int]:
+    """Generate the function that adds what a message has beyond ``_fixed_bytes`` to ``total``."""
+    namespace: dict[str, Any] = {"Rows": Rows}
+    lines = []
+    for index, spec in enumerate(fields_of(cls)):
+        fixed = 0
+        add = {Kind.BYTES: "total += len(%s)", Kind.STRING: "total += 4 * len(%s)"}.get(spec.kind)
+        if spec.kind is Kind.MESSAGE:
+            link(namespace, f"add{index}", _bounder_of, spec.of)
+            fixed, add = _fixed_bytes(spec.of), f"total = add{index}(%s, limit, total)"
+        if spec.repeated:
+            lines += _BOUND_ITEMS.format(
+                name=spec.name, fixed=_MAX_FIELD_BYTES + fixed, add=add % "item" if add else "break"
+            ).splitlines()
+        elif add:
+            lines += [f"if value := message.{spec.name}:", f"    {add % 'value'} + {fixed}"]
+    name, parameters = f"bound_{cls.__name__}", "message, limit, total"
+    bound: Callable[[Any, int, int], int] = make_function(
+        name, parameters, [*lines, "return total"], namespace
+    )
+    return bound
+
+
+_BOUND_ITEMS = """\
+value = message.{name}
+total += {fixed} * len(value)
+if type(value) is Rows and total <= limit:
+    total += value.content_bytes()
+else:
+    for item in value:
+        if total > limit:
+            break
+        {add}"""
 
 
 def varint_size(number: int) -> int:
@@ -31,14 +85,14 @@ def varint_size(number: int) -> int:
 
 
 @cache
-def sizer_of(cls: type) -> Size:
-    """Generate the size function for a message class."""
+def sizer_of(cls: type, layout: Layout | None = None) -> Size:
+    """Generate the size function for a message class, or for its rows."""
     namespace: dict[str, Any] = {"varint_size": varint_size, "by_bits": _VARINT_BYTES}
     lines = ["total = 0"]
     for index, spec in enumerate(fields_of(cls)):
         if spec.kind is Kind.MESSAGE:
             link(namespace, f"size{index}", sizer_of, spec.of)
-        lines += [f"value = message.{spec.name}", "if value:", *_size_lines(spec, f"size{index}(%s)")]
+        lines += [f"if value := {source_of(spec.name, layout)}:", *_size_lines(spec, f"size{index}(%s)")]
     size: Size = make_function(f"size_of_{cls.__name__}", "message", [*lines, "return total"], namespace)
     return size
 

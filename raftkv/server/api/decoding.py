@@ -108,9 +108,11 @@ class RequestDecoder:
         cls: type[M],
         data: bytes,
         reading_paused: PauseReading = nullcontext,
+        *,
+        may_be_small: bool = True,
     ) -> M:
         """Decode ``data`` with ``decode``. Raises that function's errors and TooManyRequests."""
-        if len(data) <= INLINE_DECODE_BYTES:
+        if may_be_small and len(data) <= INLINE_DECODE_BYTES:
             try:
                 message = decode(cls, data, INLINE_DECODE_PARTS)
             except TooManyOps:

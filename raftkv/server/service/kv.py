@@ -44,7 +44,7 @@ from raftkv.server.state.mvcc import validate
 from raftkv.server.state.mvcc.range import RangeScan, is_lookup
 from raftkv.server.state.mvcc.slicing import finish
 from raftkv.server.state.mvcc.store import Store
-from raftkv.server.state.mvcc.txn import OpenTxn, is_read_only, is_serializable, plan_txn
+from raftkv.server.state.mvcc.txn import OpenTxn, plan_txn
 from raftkv.trace import LargeTxnRefused
 
 RANGE_SLICE_KEYS = 1000
@@ -162,18 +162,17 @@ class KvService:
         size = check_message(request, self._max_request_bytes)
         if not self._node.quota.admits(request):
             await self._node.quota.refuse(request)
-        validate.check_txn(request, self._max_txn_ops)
-        cost = estimate_cost(request, self._store.table, self._max_txn_ops)
-        read_only = is_read_only(request)
-        is_local = read_only and is_serializable(request)
+        summary = validate.check_txn(request, self._max_txn_ops)
+        cost = estimate_cost(request, summary, self._store.table, self._max_txn_ops)
+        is_local = summary.is_read_only and summary.is_serializable
         try:
             # Only large txns wait here.
             async with self._node.scheduler.admit(cost.total, is_local=is_local, of_waiter=of_waiter):
                 check_keys(cost, self._store.table)
-                if read_only:
+                if summary.is_read_only:
                     if not is_local:
                         await self._node.read_barrier()
-                    response = await self._read_txn(request)
+                    response = await self._read_txn(request, summary)
                 else:
                     check_proposal(size, self._max_request_bytes)
                     response = await self._write_txn(request)
@@ -210,19 +209,19 @@ class KvService:
                 await self._node.scheduler.next(Lane.KEY if txn.is_short else Lane.LONG)
             return txn.response
 
-    async def _read_txn(self, request: TxnRequest) -> TxnResponse:
+    async def _read_txn(self, request: TxnRequest, summary: validate.TxnSummary) -> TxnResponse:
         """Run a read-only txn at the current revision, in slices."""
         self._authorize_read(request)
         store, revision = self._store, self._store.revision
         with ExitStack() as pinned:
             pinned.callback(store.pin(revision))
             planning = plan_txn(store.table, request, revision, RANGE_SLICE_KEYS)
-            is_large = self._node.machine.is_large(request, RANGE_SLICE_KEYS)
+            is_large = summary.has_range_end and self._node.machine.is_large(request, RANGE_SLICE_KEYS)
             plan = await self._node.scheduler.run(planning) if is_large else finish(planning)
             response = TxnResponse(ResponseHeader(revision=revision), plan.succeeded)
             reads = [op.request_range for op in plan.operations if op.request_range is not None]
             if store.revision == revision and all(map(is_lookup, reads)):  # the common case needs no scans
-                response.responses = [ResponseOp(response_range=store.range(read)) for read in reads]
+                response.responses = store.look_up_all(reads)
                 return response
             # Open all ranges before reading any: one that is compacted fails the whole txn.
             scans = [pinned.enter_context(store.open_range_as_of(read, revision)) for read in reads]

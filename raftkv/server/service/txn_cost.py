@@ -6,6 +6,7 @@ from raftkv.errors import TooManyOps
 from raftkv.schema.kv import RangeRequest, RequestOp, TxnRequest
 from raftkv.server.state.mvcc.bounds import bounds
 from raftkv.server.state.mvcc.range import stops_at_limit
+from raftkv.server.state.mvcc.validate import TxnSummary
 from raftkv.server.state.mvcc.version_table import VersionTable
 
 NESTED_OPS_FACTOR: Final = 8
@@ -33,15 +34,14 @@ class Cost(NamedTuple):
         return self.keys // KEYS_PER_OPERATION > self.operations
 
 
-def estimate_cost(request: TxnRequest, table: VersionTable, max_txn_ops: int) -> Cost:
+def estimate_cost(request: TxnRequest, summary: TxnSummary, table: VersionTable, max_txn_ops: int) -> Cost:
     """Estimate the cost of a txn. Raises TooManyOps first, since counting keys is itself expensive."""
-    operations = count_operations(request)
-    if operations > NESTED_OPS_FACTOR * max_txn_ops:
+    if summary.operations > NESTED_OPS_FACTOR * max_txn_ops:
         raise TooManyOps(
             f"{NESTED_OPS_FACTOR * max_txn_ops} operations and compares with the nested ones, which is "
             f"{NESTED_OPS_FACTOR} times --max-txn-ops"
         )
-    return Cost(operations, count_keys(request, table))
+    return Cost(summary.operations, _count_keys(request, table) if summary.has_range_end else 0)
 
 
 def check_keys(cost: Cost, table: VersionTable) -> None:
@@ -50,33 +50,19 @@ def check_keys(cost: Cost, table: VersionTable) -> None:
         raise TooManyOps(f"ranges over {max(MIN_KEY_LIMIT, 2 * len(table.entries))} keys in one txn")
 
 
-def count_operations(request: TxnRequest) -> int:
-    """Count the operations and compares of a txn, including nested ones. An empty nested txn is one."""
-    count = len(request.compare)
-    for op in (*request.success, *request.failure):
-        count += 1 if op.request_txn is None else max(1, count_operations(op.request_txn))
-    return count
-
-
-def count_keys(request: TxnRequest, table: VersionTable) -> int:
+def _count_keys(request: TxnRequest, table: VersionTable) -> int:
     """Estimate how many keys the ranges of a txn cover now. Only the branch with more keys counts."""
     keys = 0
     for compare in request.compare:
         if compare.range_end:
             keys += table.entries.estimate(*bounds(compare.key, compare.range_end))
-    return keys + max(_keys_of_branch(request.success, table), _keys_of_branch(request.failure, table))
-
-
-def _keys_of_branch(branch: list[RequestOp], table: VersionTable) -> int:
-    keys = 0
-    for op in branch:
-        keys += _keys_of_operation(op, table)
-    return keys
+    branches = request.success, request.failure
+    return keys + max(sum(_keys_of_operation(op, table) for op in branch) for branch in branches)
 
 
 def _keys_of_operation(op: RequestOp, table: VersionTable) -> int:
     if op.request_txn is not None:
-        return count_keys(op.request_txn, table)
+        return _count_keys(op.request_txn, table)
     if op.request_range is not None and op.request_range.range_end:
         return _keys_read(op.request_range, table)
     if op.request_delete_range is not None and op.request_delete_range.range_end:

@@ -38,19 +38,29 @@ def growth_of(request: object) -> int:
     """
     match request:
         case PutRequest():
-            return PUT_OVERHEAD_BYTES + len(request.key) + len(request.value)
+            return _growth_of_put(request)
         case TxnRequest():
-            return max(_growth_of_branch(request.success), _growth_of_branch(request.failure))
+            return _growth_of_txn(request)
         case LeaseGrantRequest():
             return LEASE_BYTES
     return 0
 
 
+def _growth_of_put(request: PutRequest) -> int:
+    return PUT_OVERHEAD_BYTES + len(request.key) + len(request.value)
+
+
+def _growth_of_txn(request: TxnRequest) -> int:
+    return max(_growth_of_branch(request.success), _growth_of_branch(request.failure))
+
+
 def _growth_of_branch(branch: list[RequestOp]) -> int:
     growth = 0
     for op in branch:
-        if op.request_put is not None or op.request_txn is not None:
-            growth += growth_of(op.request_put or op.request_txn)
+        if op.request_put is not None:
+            growth += _growth_of_put(op.request_put)
+        elif op.request_txn is not None:
+            growth += _growth_of_txn(op.request_txn)
     return growth
 
 

@@ -22,8 +22,9 @@ def keys_touched(request: object, table: VersionTable, *, checks_leases: bool) -
             for compare in request.compare:
                 keys += _keys_in(compare, table)
             for op in (*request.success, *request.failure):
-                write = op.request_put or op.request_delete_range or op.request_txn
-                keys += 1 + keys_touched(write, table, checks_leases=checks_leases)
+                keys += 1
+                if write := op.request_delete_range or op.request_txn or (checks_leases and op.request_put):
+                    keys += keys_touched(write, table, checks_leases=checks_leases)
             return keys
         case PutRequest() if checks_leases and request.lease:
             return table.attachments.count(request.lease)

@@ -8,8 +8,9 @@ from raftkv.errors import TooManyOps, TooManyWrites
 from raftkv.schema.kv import CompactionRequest, Compare, RequestOp, TxnRequest
 from raftkv.server.config import Config
 from raftkv.server.service import KvService, txn_cost
-from raftkv.server.service.txn_cost import Cost, count_keys, count_operations
+from raftkv.server.service.txn_cost import Cost, estimate_cost
 from raftkv.server.state.mvcc.store import Store
+from raftkv.server.state.mvcc.validate import check_txn
 from raftkv.trace import describe
 from tests.server.service.fake_node import FakeNode
 from tests.server.state.requests import EVERYTHING, delete, nested, put, read, store_with
@@ -38,7 +39,7 @@ def keys(count: int) -> Store:
 )
 def test_cost_counts_operations_and_scanned_keys(operations: list[RequestOp], cost: Cost) -> None:
     def cost_of(request: TxnRequest) -> Cost:
-        return Cost(count_operations(request), count_keys(request, keys(9).table))
+        return estimate_cost(request, check_txn(request), keys(9).table, 128)
 
     assert cost_of(TxnRequest(success=operations)) == cost
     compare = Compare(key=b"3", range_end=b"6")

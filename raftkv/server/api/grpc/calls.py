@@ -210,7 +210,10 @@ class GrpcCalls:
             if isinstance(data, Compressed):  # it may expand a thousandfold, so it is always queued
                 await self._decoder.wait_turn(len(data), stream.reading_paused)
                 return protobuf.decode(route.request, decompress(data, self._limit), self._max_parts)
-            return await self._decoder.read(protobuf.decode, route.request, data, stream.reading_paused)
+            was_tried = isinstance(route, Route) and route.is_batched  # by ``_start_unary``
+            return await self._decoder.read(
+                protobuf.decode, route.request, data, stream.reading_paused, may_be_small=not was_tried
+            )
         except InvalidRequest as error:
             what = "error unmarshalling request:" if isinstance(route, Route) else UNMARSHAL
             raise CallFailed(f"grpc: {what} {error}", INTERNAL_CODE) from None

@@ -3,8 +3,8 @@
 gRPC sends a message's size before its content. So a response with many items is first measured, and then
 encoded piece by piece as the client reads it. A client that does not read holds no second copy of it.
 
-A list of moderate size is encoded in one pass instead, which takes less CPU time. Its bytes are held
-until the client has read them, so all such lists share a budget.
+A response of moderate size is encoded in one pass instead, which takes less CPU time. Its bytes are held
+until the client has read them, so all such responses share a budget.
 """
 
 from collections.abc import Iterable
@@ -12,19 +12,20 @@ from itertools import chain
 from typing import Final
 
 from raftkv.schema import protobuf, protobuf_steps
-from raftkv.schema.kv import RangeResponse, TxnResponse
+from raftkv.schema.base import fields_of
+from raftkv.schema.kv import TxnResponse
+from raftkv.schema.size import size_bound
 from raftkv.server.api.call_metrics import Call
 from raftkv.server.api.grpc import replies
 from raftkv.server.api.grpc.message_reader import prefix
 from raftkv.server.api.grpc.stream import YIELD_AFTER_BYTES, Stream
 from raftkv.server.runtime.scheduler import Scheduler
 
-MAX_ONE_PASS_KEYS: Final = 1000
-MAX_ONE_PASS_BYTES: Final = 256 * 1024
-"""A list within both limits, counting its keys and values, is encoded in one pass of at most about 2 ms."""
+MAX_ONE_PASS_BYTES: Final = 320 * 1024
+"""A response whose ``size_bound`` is within this limit is encoded in one pass of at most about 2 ms."""
 
 MAX_HELD_BYTES: Final = 6 * 1024 * 1024
-"""Budget for the encoded lists that a member is still sending. Beyond it, a list is encoded in pieces."""
+"""Budget for the encoded responses that a member is still sending. Beyond it, one is encoded in pieces."""
 
 
 class LongResponses:
@@ -44,7 +45,7 @@ class LongResponses:
         held = 0
         if isinstance(response, bytes):
             size, pieces = len(response), (response,)
-        elif type(response) is RangeResponse and (message := await self._in_one_pass(response)):
+        elif message := await self._in_one_pass(response):
             size = held = len(message)
             pieces = (message,)
             call.count_response(size)
@@ -63,17 +64,17 @@ class LongResponses:
             self._held_bytes -= held
         stream.end(replies.OK)
 
-    async def _in_one_pass(self, response: RangeResponse) -> bytes | None:
-        """Return the encoding of a list, or None if the list is too large or the budget is used up."""
-        if len(response.kvs) > MAX_ONE_PASS_KEYS:
+    async def _in_one_pass(self, response: object) -> bytes | None:
+        """Return the encoding of a response, or None if it is too large or the budget is used up."""
+        size = size_bound(response, MAX_ONE_PASS_BYTES)
+        if size > MAX_ONE_PASS_BYTES:
             return None
-        content_bytes = sum([len(pair.key) + len(pair.value) for pair in response.kvs])
-        if content_bytes > MAX_ONE_PASS_BYTES:
-            return None
-        if content_bytes > YIELD_AFTER_BYTES:  # in pieces, such a list would make way for small requests too
+        if size > YIELD_AFTER_BYTES:  # in pieces, such a response would make way for small requests too
             await self._scheduler.next()
-        if self._held_bytes + content_bytes > MAX_HELD_BYTES:
+        if self._held_bytes + size > MAX_HELD_BYTES:
             return None
         message = protobuf.encode(response)
-        response.kvs.clear()
+        for spec in fields_of(type(response)):  # its callers hold it until the client has read the bytes
+            if spec.repeated:
+                setattr(response, spec.name, [])
         return message

@@ -6,7 +6,6 @@ empty range, which is not an error.
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterator
 from typing import TypeAlias
 
 Bounds: TypeAlias = tuple[bytes, bytes | None]
@@ -45,16 +44,6 @@ class BoundsSet:
         self._starts[first:last] = [start]
         self._ends[first:last] = [upper]
 
-    def update(self, other: "BoundsSet") -> None:
-        """Add all ranges of ``other``."""
-        for start, end in other.ranges():
-            self.add(start, end)
-
-    def ranges(self) -> Iterator[Bounds]:
-        """Yield the disjoint ranges, ascending."""
-        for start, (unbounded, end) in zip(self._starts, self._ends, strict=True):
-            yield start, None if unbounded else end
-
     def covers(self, start: bytes, end: bytes | None) -> bool:
         """Return whether the set contains all of [start, end). For an empty range, ``start`` is checked."""
         number = bisect_right(self._starts, start) - 1
@@ -62,6 +51,9 @@ class BoundsSet:
             return False
         upper = (end is None, end or b"")
         return max(upper, (False, start + b"\x00")) <= self._ends[number]
+
+    def __bool__(self) -> bool:
+        return bool(self._starts)
 
     def __contains__(self, key: bytes) -> bool:
         number = bisect_right(self._starts, key) - 1

@@ -95,6 +95,7 @@ class Compactor:
         if walked and dropped < 2 * budget:
             self.done = target
             self._pruned.clear()
+            self._table.forget_encodings()
         return self.is_pending
 
     def _prune(self, batch: list[Version], target: int) -> bool:

@@ -15,6 +15,7 @@ from raftkv.schema.kv import (
     RangeRequest,
     RangeResponse,
     ResponseHeader,
+    ResponseOp,
     TxnRequest,
     TxnResponse,
 )
@@ -160,7 +161,7 @@ class Store:
         plan.check(self.table, self._leases, self._check_revision)
         writer = self._writer(slice_keys, is_awaited=is_awaited)
         response = yield from plan.run(writer)
-        self.table.counts.txns += plan.size() > 1
+        self.table.counts.txns += len(plan.path) > 1
         self.writes += 1
         base, self.revision = self.revision, writer.revision
         if not writer.reads:
@@ -227,9 +228,15 @@ class Store:
         if is_lookup(request):
             check_range(request)
             self.table.counts.ranges += 1
-            return look_up(self.table, request, self.revision)
+            return look_up(self.table, request, ResponseHeader(revision=self.revision))
         with self.open_range(request) as scan:
             return scan.run()
+
+    def look_up_all(self, requests: list[RangeRequest]) -> list[ResponseOp]:
+        """Read valid requests that satisfy ``is_lookup``. Their responses share one header."""
+        self.table.counts.ranges += len(requests)
+        header = ResponseHeader(revision=self.revision)
+        return [ResponseOp(look_up(self.table, request, header)) for request in requests]
 
     def range_chunk(
         self, request: RangeRequest, budget_keys: int, budget_bytes: int

@@ -13,7 +13,7 @@ read afterwards: see ``OpenTxn``.
 
 import operator
 from collections import deque
-from collections.abc import Callable, Container, Iterator, Sequence
+from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass
 from types import TracebackType
 from typing import Any, Self
@@ -23,7 +23,6 @@ from raftkv.schema.kv import (
     Compare,
     CompareResult,
     CompareTarget,
-    PutRequest,
     RequestOp,
     ResponseHeader,
     ResponseOp,
@@ -60,40 +59,17 @@ READ_OVERHEAD_KEYS = 10
 """The fixed cost of one range read, in keys."""
 
 
-def is_read_only(request: TxnRequest) -> bool:
-    """Return whether every operation of both branches is a plain range (a nested txn is not)."""
-    for op in (*request.success, *request.failure):  # noqa: SIM110 - all() is three times slower
-        if op.request_range is None:
-            return False
-    return True
-
-
-def is_serializable(request: TxnRequest) -> bool:
-    """Return whether a read-only txn may skip the read barrier, because all its ranges are serializable."""
-    ranges = [op.request_range for op in (*request.success, *request.failure)]
-    return all(read is not None and read.serializable for read in ranges)
-
-
 @dataclass(slots=True)
 class TxnPlan:
-    """The path that a txn takes: the chosen branch, and the plans of the nested txns in it."""
+    """The way that a txn takes: the chosen branch, and the plans of the nested txns in it.
+
+    ``path`` has all operations that will run, with those of nested txns in their places.
+    """
 
     succeeded: bool
     operations: list[RequestOp]
     nested: list["TxnPlan"]
-
-    def path(self) -> Iterator[RequestOp]:
-        """Yield the operations that will run, with nested txns flattened."""
-        nested = iter(self.nested)
-        for op in self.operations:
-            if op.request_txn is not None:
-                yield from next(nested).path()
-            else:
-                yield op
-
-    def size(self) -> int:
-        """Return how many operations will run."""
-        return sum(1 for _ in self.path()) if self.nested else len(self.operations)
+    path: list[RequestOp]
 
     def check(
         self, table: VersionTable, leases: Container[int], check_revision: Callable[[int], None]
@@ -102,16 +78,23 @@ class TxnPlan:
 
         Raises KeyNotFound, LeaseNotFound, FutureRevision, Compacted.
         """
-        path = list(self.path()) if self.nested else self.operations
         deleted = BoundsSet()
-        for op in path:
+        revisions = []
+        for op in self.path:
             if op.request_delete_range is not None:
                 deleted.add(*bounds(op.request_delete_range.key, op.request_delete_range.range_end))
-            elif op.request_put is not None:
-                _check_put(table, leases, op.request_put, deleted)
-        for op in path:
-            if op.request_range is not None and op.request_range.revision:
-                check_revision(op.request_range.revision)
+            elif (put := op.request_put) is not None:
+                # A key that was deleted earlier in the same txn no longer exists for this put.
+                if (put.ignore_value or put.ignore_lease) and (
+                    table.live(put.key) is None or put.key in deleted
+                ):
+                    raise errors.KeyNotFound
+                if put.lease:
+                    check_lease(put.lease, leases)
+            elif op.request_range is not None and op.request_range.revision:
+                revisions.append(op.request_range.revision)
+        for revision in revisions:
+            check_revision(revision)
 
     def run(self, writer: WriteTxn, *, outermost: bool = True) -> Sliced[TxnResponse]:
         """Run the path's operations; a nested txn's reply has an empty header."""
@@ -144,20 +127,15 @@ def plan_txn(
         if not (yield from holds(table, compare, revision, slice_keys)):
             succeeded = False
             break
-    plan = TxnPlan(succeeded, request.success if succeeded else request.failure, [])
+    plan = TxnPlan(succeeded, request.success if succeeded else request.failure, [], [])
     for op in plan.operations:
-        if op.request_txn is not None:
-            plan.nested.append((yield from plan_txn(table, op.request_txn, revision, slice_keys)))
+        if op.request_txn is None:
+            plan.path.append(op)
+        else:
+            nested = yield from plan_txn(table, op.request_txn, revision, slice_keys)
+            plan.nested.append(nested)
+            plan.path += nested.path
     return plan
-
-
-def _check_put(table: VersionTable, leases: Container[int], request: PutRequest, deleted: BoundsSet) -> None:
-    # A key that was deleted earlier in the same txn no longer exists for this put.
-    if (request.ignore_value or request.ignore_lease) and (
-        table.live(request.key) is None or request.key in deleted
-    ):
-        raise errors.KeyNotFound
-    check_lease(request.lease, leases)
 
 
 def holds(table: VersionTable, compare: Compare, revision: int, slice_keys: int) -> Sliced[bool]:

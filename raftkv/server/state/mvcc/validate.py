@@ -5,11 +5,12 @@ which decides which error a client sees if several apply.
 """
 
 import sys
+from dataclasses import dataclass
+from typing import TypeAlias
 
 from raftkv import errors
 from raftkv.schema.kv import (
     CompactionRequest,
-    Compare,
     DeleteRangeRequest,
     PutRequest,
     RangeRequest,
@@ -19,7 +20,7 @@ from raftkv.schema.kv import (
     TxnRequest,
 )
 from raftkv.schema.lease import LeaseGrantRequest
-from raftkv.server.state.mvcc.bounds import FROM_KEY, BoundsSet, bounds
+from raftkv.server.state.mvcc.bounds import FROM_KEY, Bounds, BoundsSet, bounds
 from raftkv.server.state.mvcc.range import is_filtered
 
 MAX_TXN_OPS = 128
@@ -101,83 +102,101 @@ def check_write(request: object) -> None:
             check_txn(request, sys.maxsize)
 
 
-def check_txn(request: TxnRequest, max_txn_ops: int = MAX_TXN_OPS) -> None:
-    """Raise TooManyOps, EmptyKey, KeyNotFound (for an empty operation), DuplicateKey or an operation's error.
+@dataclass(slots=True)
+class TxnSummary:
+    """What ``check_txn`` has found in both branches of a txn, and in its nested txns."""
 
-    Nesting deeper than ``MAX_TXN_DEPTH`` also raises TooManyOps. Both branches are checked.
+    operations: int = 0
+    """The number of operations and compares. A nested txn counts as its content, or as one if it has none."""
+    is_read_only: bool = True
+    """Whether every operation is a plain range. A nested txn is not."""
+    is_serializable: bool = True
+    """Whether every range may skip the read barrier."""
+    has_range_end: bool = False
+    """Whether any compare or operation may cover more than one key."""
+    has_duplicate: bool = False
+
+
+_Changes: TypeAlias = tuple[list[bytes], list[Bounds]]
+"""The keys that some operations put, and the ranges that they delete."""
+
+
+def check_txn(request: TxnRequest, max_txn_ops: int = MAX_TXN_OPS) -> TxnSummary:
+    """Check both branches of a txn in one walk, and return its summary.
+
+    Raises TooManyOps (also beyond ``MAX_TXN_DEPTH``), EmptyKey, KeyNotFound for an empty operation, or an
+    operation's error, whichever is met first. Only a txn without any of these raises DuplicateKey.
     """
-    _check_operations(request, max_txn_ops, MAX_TXN_DEPTH)
-    for branch in (request.success, request.failure):
-        if len(branch) > 1 or (branch and branch[0].request_txn is not None):  # else no duplicate is possible
-            _changed_keys(branch)
+    summary = TxnSummary()
+    _check_level(request, max_txn_ops, MAX_TXN_DEPTH, summary)
+    if summary.has_duplicate:
+        raise errors.DuplicateKey
+    return summary
 
 
-def _check_operations(request: TxnRequest, max_txn_ops: int, levels: int) -> None:
-    longest = max(len(request.compare), len(request.success), len(request.failure))
-    if longest > max_txn_ops:
+def _check_level(request: TxnRequest, max_txn_ops: int, levels: int, summary: TxnSummary) -> _Changes:
+    lengths = len(request.compare), len(request.success), len(request.failure)
+    left = max_txn_ops - max(lengths)  # the limit for nested txns
+    if left < 0:
         raise errors.TooManyOps
     if levels == 0:
         raise errors.TooManyOps(f"{MAX_TXN_DEPTH} levels of nested txns")
+    if any(lengths):
+        is_nested = levels < MAX_TXN_DEPTH  # then its parent has counted it as one
+        summary.operations += sum(lengths) - is_nested
     for compare in request.compare:
-        _check_compare(compare)
-    for branch in (request.success, request.failure):
-        for op in branch:
-            # A nested txn gets the limit minus the length of its parent's longest list.
-            _check_operation(op, max_txn_ops - longest, levels - 1)
-
-
-def _check_compare(compare: Compare) -> None:
-    if not compare.key:
-        raise errors.EmptyKey
-
-
-def _check_operation(op: RequestOp, max_txn_ops: int, levels: int) -> None:
-    if op.request_range is not None:
-        check_range(op.request_range)
-    elif op.request_put is not None:
-        check_put(op.request_put)
-    elif op.request_delete_range is not None:
-        check_delete_range(op.request_delete_range)
-    elif op.request_txn is not None:
-        _check_operations(op.request_txn, max_txn_ops, levels)
-    else:
-        raise errors.KeyNotFound
-
-
-def _changed_keys(branch: list[RequestOp]) -> tuple[set[bytes], BoundsSet]:
-    """Return the keys that ``branch`` puts and the ranges it deletes; raise DuplicateKey.
-
-    A key may be put once, and not inside a range deleted in the same list or in a nested txn before.
-    The two branches of one nested txn exclude each other, so both may put the same key.
-    """
-    puts: set[bytes] = set()
-    deletes = BoundsSet()
-    for op in branch:
-        if op.request_delete_range is not None:
-            _add_deletes(deletes, op.request_delete_range)
-    for op in branch:
-        if op.request_txn is None:
-            continue
-        then_puts, then_deletes = _changed_keys(op.request_txn.success)
-        else_puts, else_deletes = _changed_keys(op.request_txn.failure)
-        _refuse_overlap(then_puts | else_puts, puts, deletes)
-        puts |= then_puts | else_puts
-        deletes.update(then_deletes)
-        deletes.update(else_deletes)
-    for op in branch:
-        if op.request_put is not None:
-            _refuse_overlap({op.request_put.key}, puts, deletes)
-            puts.add(op.request_put.key)
+        if not compare.key:
+            raise errors.EmptyKey
+        if compare.range_end:
+            summary.has_range_end = True
+    puts, deletes = _check_branch(request.success, left, levels - 1, summary)
+    if request.failure:  # the branches exclude each other, so both may put the same key
+        else_puts, else_deletes = _check_branch(request.failure, left, levels - 1, summary)
+        return puts + else_puts, deletes + else_deletes
     return puts, deletes
 
 
-def _add_deletes(deletes: BoundsSet, request: DeleteRangeRequest) -> None:
-    # etcd's duplicate check takes a range_end of one zero byte literally, as an empty range. So a txn may
-    # delete all keys from one key on and put some of them again.
-    if request.range_end != FROM_KEY:
-        deletes.add(*bounds(request.key, request.range_end))
+def _check_branch(branch: list[RequestOp], max_txn_ops: int, levels: int, summary: TxnSummary) -> _Changes:
+    puts: list[bytes] = []
+    deletes: list[Bounds] = []
+    nested: list[_Changes] = []
+    for op in branch:
+        if (read := op.request_range) is not None:
+            check_range(read)
+            summary.is_serializable &= read.serializable
+            summary.has_range_end |= read.range_end != b""
+            continue
+        summary.is_read_only = False
+        if (put := op.request_put) is not None:
+            check_put(put)
+            puts.append(put.key)
+        elif (delete := op.request_delete_range) is not None:
+            check_delete_range(delete)
+            summary.has_range_end |= delete.range_end != b""
+            # etcd's duplicate check takes a range_end of one zero byte literally, as an empty range. So a txn
+            # may delete all keys from one key on and put some of them again.
+            if delete.range_end != FROM_KEY:
+                deletes.append(bounds(delete.key, delete.range_end))
+        elif op.request_txn is not None:
+            nested.append(_check_level(op.request_txn, max_txn_ops, levels, summary))
+        else:
+            raise errors.KeyNotFound
+    if len(branch) > 1:
+        summary.has_duplicate |= len(set(puts)) < len(puts) or _overlap([([], deletes), *nested, (puts, [])])
+    for nested_puts, nested_deletes in nested:
+        puts += nested_puts
+        deletes += nested_deletes
+    return puts, deletes
 
 
-def _refuse_overlap(new: set[bytes], puts: set[bytes], deletes: BoundsSet) -> None:
-    if not new.isdisjoint(puts) or any(key in deletes for key in new):
-        raise errors.DuplicateKey
+def _overlap(parts: list[_Changes]) -> bool:
+    """Return whether any part puts a key that an earlier part puts or deletes."""
+    put: set[bytes] = set()
+    deleted = BoundsSet()
+    for keys, ranges in parts:
+        if not put.isdisjoint(keys) or (deleted and any(key in deleted for key in keys)):
+            return True
+        put.update(keys)
+        for start, end in ranges:
+            deleted.add(start, end)
+    return False

@@ -3,8 +3,9 @@
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import islice
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
+from raftkv.schema.rows import EncodingCache
 from raftkv.server.state.mvcc.key_index import KeyIndex, after
 from raftkv.server.state.mvcc.staging import StagedRevision
 from raftkv.server.state.mvcc.versions import (
@@ -24,6 +25,8 @@ from raftkv.server.state.mvcc.versions import (
 
 _FREE_SLICE_KEYS = 10_000
 
+MAX_ENCODED_BYTES = 4 * 1024 * 1024
+"""Memory for the encodings of recent lists. A list that does not fit is encoded each time that it is read."""
 
 IndexEntry: TypeAlias = Version | list[Version]
 """The versions of one key: a single version, or a list of several, oldest first.
@@ -58,6 +61,16 @@ def visible_at(entry: IndexEntry, revision: int) -> Version | None:
             return None
         version = entry[index - 1]
     return version if version[VERSION] else None
+
+
+def visible_versions(entries: list[Any], revision: int) -> list[Version]:
+    """Return the versions visible at ``revision``. Most are the newest of their keys, and need no call."""
+    return [
+        version
+        for entry in entries
+        if ((version := entry[-1] if type(entry) is list else entry)[MOD] <= revision and version[VERSION])
+        or (version := visible_at(entry, revision))
+    ]
 
 
 def visible_before(entry: IndexEntry, position: tuple[int, int]) -> Version | None:
@@ -151,7 +164,7 @@ class VersionTable:
 
     A deleted key stays in ``entries`` for readers of older revisions until compaction prunes it. ``deleted``
     indexes these keys, so the live keys of a range are counted by a subtraction rather than a scan.
-    ``attachments`` indexes the live keys of each lease.
+    ``attachments`` indexes the live keys of each lease. ``encodings`` caches what lists have returned.
 
     Changes appended between ``stage`` and ``publish`` stay hidden: "now" means the revision before them. Only
     ``entries``, ``deleted`` and ``changes`` contain them, and their readers always name a revision.
@@ -163,6 +176,7 @@ class VersionTable:
         self.changes = ChangeLog()
         self.counts = OperationCounts()
         self.attachments = Attachments()
+        self.encodings = EncodingCache(MAX_ENCODED_BYTES)
         self.size_in_use_bytes = 0
         self.peak_bytes = 0
         self._visible = LATEST
@@ -195,6 +209,11 @@ class VersionTable:
     def reset_peak(self) -> None:
         """Reset the peak size to the size in use."""
         self.peak_bytes = 0
+
+    def forget_encodings(self) -> None:
+        """Start an empty cache. Responses that are still being sent add their versions to neither."""
+        self.encodings.close()
+        self.encodings = EncodingCache(MAX_ENCODED_BYTES)
 
     def live(self, key: bytes) -> Version | None:
         """Return the current version of ``key``, or None if it does not exist."""
@@ -260,6 +279,22 @@ class VersionTable:
         """Return how many keys of [start, end) exist for the txn that is being written."""
         return self.entries.count(start, end) - self.deleted.count(start, end)
 
+    def count_before(
+        self, start: bytes, end: bytes | None, position: tuple[int, int], max_changes: int
+    ) -> int | None:
+        """Return how many keys of [start, end) existed just before ``position``, which must be pinned.
+
+        This undoes the changes since then. If there are more than ``max_changes``, it returns None.
+        """
+        changes = self.changes.read(position, LATEST, max_changes + 1)
+        if len(changes) > max_changes:
+            return None
+        count = self.count_with_staged(start, end)
+        for change in changes:
+            if change[VERSION] <= 1 and start <= change[KEY] and (end is None or change[KEY] < end):
+                count += -1 if change[VERSION] else 1  # a creation or a deletion
+        return count
+
     @property
     def live_keys(self) -> int:
         """How many keys exist now."""
@@ -284,6 +319,7 @@ class VersionTable:
 
     def discard_step(self) -> bool:
         """Free one slice of a table that is no longer used. Return True while more remains."""
+        self.encodings.close()
         changes = self.changes.drop_block()
         attached = self.attachments.discard_step()
         staged = self._staged is not None and self._staged.discard_step()

@@ -11,6 +11,7 @@ from operator import itemgetter
 from typing import Final, TypeAlias
 
 from raftkv.schema.kv import KeyValue
+from raftkv.schema.rows import Layout
 
 Version: TypeAlias = tuple[int, int, int, int, int, bytes, bytes]
 """(mod_revision, sub_revision, create_revision, version, lease, key, value).
@@ -65,6 +66,10 @@ def to_bare_key(version: Version) -> KeyValue:
     mod_revision, _, create_revision, number, lease, key, _ = version
     return KeyValue(key, create_revision, mod_revision, number, b"", lease)
 
+
+BARE_KEYS: Final = Layout(to_bare_key, ("mod_revision", "", "create_revision", "version", "lease", "key"))
+KEY_VALUES: Final = Layout(to_key_value, (*BARE_KEYS.columns, "value"))
+"""The layouts of versions as the ``Rows`` of a response."""
 
 _BLOCK_CHANGES = 4096
 

@@ -66,6 +66,7 @@ class WriteTxn:
         self._leases = leases
         self._changes = 0  # also the next sub-revision
         self._is_awaited = is_awaited
+        self._put_reply = None if is_awaited else _NOT_AWAITED
         self.slice_keys = slice_keys
         self.reads: list[tuple[ResponseOp, RangeScan]] = []
 
@@ -81,18 +82,21 @@ class WriteTxn:
         return PutResponse(ResponseHeader(revision=self._base + 1), prev_kv)
 
     def put_in_txn(self, request: PutRequest) -> ResponseOp:
-        """Like ``put``, for an operation of a txn. The response is built only if it is awaited."""
-        if self._is_awaited:
+        """Like ``put``, for an operation of a txn. All puts that return no previous pair share a response."""
+        if request.prev_kv and self._is_awaited:
             return ResponseOp(response_put=self.put(request))
         self.write(request)
-        return _NOT_AWAITED
+        if self._put_reply is None:
+            self._put_reply = ResponseOp(response_put=PutResponse(ResponseHeader(revision=self._base + 1)))
+        return self._put_reply
 
     def write(self, request: PutRequest) -> Version | None:
         """Append a new version of a key. Return the previous one, or None if the key did not exist.
 
         Raises LeaseNotFound, or KeyNotFound for ``ignore_value`` or ``ignore_lease`` on a missing key.
         """
-        check_lease(request.lease, self._leases)
+        if request.lease:
+            check_lease(request.lease, self._leases)
         key = request.key
         entry = self._table.entries.get(key)
         previous = None if entry is None else visible_at(entry, LATEST)
@@ -149,7 +153,7 @@ class WriteTxn:
         self._table.counts.ranges += 1
         reply, current = ResponseOp(), self.revision
         if self._is_awaited and is_lookup(request):
-            reply.response_range = look_up(self._table, request, current)
+            reply.response_range = look_up(self._table, request, ResponseHeader(revision=current))
         elif self._is_awaited:
             revision = request.revision if request.revision > 0 else current
             position = (current, self._changes) if self._changes and revision == current else None

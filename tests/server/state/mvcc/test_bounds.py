@@ -1,7 +1,5 @@
 """The three forms of a range, and unions of ranges."""
 
-from itertools import pairwise
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -24,18 +22,15 @@ def test_the_three_forms_of_range_end() -> None:
     assert bounds(b"a", b"c") == (b"a", b"c")
 
 
-@given(st.lists(RANGES, max_size=8), st.lists(RANGES, max_size=8), KEYS)
+@given(st.lists(RANGES, max_size=16), KEYS)
 def test_a_set_contains_exactly_the_keys_of_its_ranges(
-    ranges: list[tuple[bytes, bytes | None]], more: list[tuple[bytes, bytes | None]], key: bytes
+    ranges: list[tuple[bytes, bytes | None]], key: bytes
 ) -> None:
-    union, other = BoundsSet(), BoundsSet()
+    union = BoundsSet()
     for start, end in ranges:
         union.add(start, end)
-    for start, end in more:
-        other.add(start, end)
-    union.update(other)
-    for probe in (key, *(start for start, _ in ranges), *(end for _, end in more if end is not None)):
-        assert (probe in union) == any(inside(probe, start, end) for start, end in ranges + more)
+    for probe in (key, *(start for start, _ in ranges), *(end for _, end in ranges if end is not None)):
+        assert (probe in union) == any(inside(probe, start, end) for start, end in ranges)
 
 
 @given(st.lists(RANGES, max_size=8))
@@ -43,7 +38,6 @@ def test_the_ranges_of_a_union_are_disjoint_and_ascending(ranges: list[tuple[byt
     union = BoundsSet()
     for start, end in ranges:
         union.add(start, end)
-    flat = list(union.ranges())
-    for (_, end), (start, _) in pairwise(flat):
-        assert end is not None
+    for (is_unbounded, end), start in zip(union._ends, union._starts[1:], strict=False):
+        assert not is_unbounded
         assert end < start

@@ -18,7 +18,6 @@ from raftkv.schema.kv import (
 )
 from raftkv.server.state.mvcc import validate
 from raftkv.server.state.mvcc.store import Store
-from raftkv.server.state.mvcc.txn import is_read_only, is_serializable
 from tests.server.state.requests import EVERYTHING, delete, keys_of, nested, put, read, store_with
 
 pytestmark = pytest.mark.quick
@@ -254,19 +253,6 @@ def test_a_key_put_in_one_nested_txn_and_deleted_in_a_later_one_is_gone() -> Non
     store = store_with(b"a")
     store.txn(succeed(nested([put(b"n")]), nested([delete(b"n")])))
     assert (store.revision, store.range(RangeRequest(b"n")).count) == (3, 0)
-
-
-def test_a_txn_is_read_only_if_both_branches_are_plain_ranges() -> None:
-    assert is_read_only(TxnRequest())
-    assert is_read_only(TxnRequest([], [read(b"a")], [read(b"b")]))
-    assert not is_read_only(TxnRequest([], [read(b"a")], [put(b"b")]))
-    assert not is_read_only(TxnRequest([], [nested([read(b"a")])], []))
-
-
-def test_a_read_only_txn_is_serializable_if_every_range_is() -> None:
-    local = read(b"a", serializable=True)
-    assert is_serializable(TxnRequest([], [local], [local]))
-    assert not is_serializable(TxnRequest([], [local], [read(b"a")]))
 
 
 def test_nesting_works_up_to_the_depth_limit() -> None:
