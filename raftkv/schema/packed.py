@@ -62,18 +62,26 @@ def packer_of(cls: type) -> Packer:
 def unpacker_of(cls: type[M]) -> Callable[[Sequence[Any]], M]:
     """Generate the unpacking function for a message class."""
     specs = fields_of(cls)  # type: ignore[arg-type]  # mypy: a class is hashable
-    namespace: dict[str, Any] = {"cls": cls, "refuse": partial(_reject, cls), "unpack_list": _unpack_list}
-    namespace["absent"] = tuple(map(_absent, specs))
+    namespace: dict[str, Any] = {"cls": cls, "refuse": partial(_reject, cls), "scalars": _unpack_scalars}
+    namespace["absent"] = [list(map(_absent, specs[count:])) for count in range(len(specs) + 1)]
+    namespace["sequences"] = (list, tuple)
     names = [f"v{index}" for index in range(len(specs))]
-    lines = [f"if type(values) not in (list, tuple) or len(values) > {len(specs)}:", "    refuse(values)"]
+    lines = [f"if type(values) not in sequences or len(values) > {len(specs)}:", "    refuse(values)"]
     if specs:
-        lines.append(f"{', '.join(names)}, = (*values, *absent[len(values):])")
+        lines.append(f"{', '.join(names)}, = [*values, *absent[len(values)]]")
     for index, (name, spec) in enumerate(zip(names, specs, strict=True)):
         namespace |= {f"type{index}": SCALAR_TYPE.get(spec.kind), f"spec{index}": spec}
-        if spec.repeated:
-            lines.append(f"{name} = unpack_list(spec{index}, {name})")
-        elif spec.kind is Kind.MESSAGE:
+        if spec.kind is Kind.MESSAGE:
             link(namespace, f"unpack{index}", unpacker_of, spec.of)
+        if spec.repeated:
+            lines += [f"if type({name}) not in sequences:", f"    refuse(values, spec{index})"]
+            items = (
+                f"[*map(unpack{index}, {name})]"
+                if spec.kind is Kind.MESSAGE
+                else f"scalars(spec{index}, {name})"
+            )
+            lines.append(f"{name} = {items} if {name} else []")
+        elif spec.kind is Kind.MESSAGE:
             lines += [f"if {name} is not None:", f"    {name} = unpack{index}({name})"]
         else:
             lines += [f"if type({name}) is not type{index}:", f"    refuse(values, spec{index})"]
@@ -88,16 +96,14 @@ def _absent(spec: FieldSpec) -> Any:
     return () if spec.repeated else ZERO[spec.kind]
 
 
-def _unpack_list(spec: FieldSpec, value: Any) -> list[Any]:
-    if type(value) not in (list, tuple):
-        raise ValueError(f"{spec.name} is not a list: {value!r:.80}")
-    if spec.of is not None and spec.kind is Kind.MESSAGE:
-        return [*map(unpacker_of(spec.of), value)]
+def _unpack_scalars(spec: FieldSpec, value: Any) -> list[Any]:
     if any(type(item) is not SCALAR_TYPE[spec.kind] for item in value):
         raise ValueError(f"{spec.name} has an element that is not of type {spec.kind.value}: {value!r:.80}")
     return list(value)
 
 
 def _reject(cls: type, values: Any, spec: FieldSpec | None = None) -> NoReturn:
-    wrong = "" if spec is None else f", {spec.name} is not of type {spec.kind.value}"
+    wrong = ""
+    if spec is not None:
+        wrong = f", {spec.name} is not " + ("a list" if spec.repeated else f"of type {spec.kind.value}")
     raise ValueError(f"not the fields of a {cls.__name__}{wrong}: {values!r:.80}")

@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 from raftkv.errors import InvalidRequest, TooManyOps
 from raftkv.schema.base import ZERO, FieldSpec, Kind, fields_of
 from raftkv.schema.codegen import link, make_function
-from raftkv.schema.rows import Layout, Rows, source_of
+from raftkv.schema.rows import EncodeRun, Layout, Rows, source_of
 
 M = TypeVar("M")
 Encode = Callable[[Any], bytes]
@@ -36,25 +36,43 @@ _SHORT_VARINTS = _LAST_GROUP + [low + high for high in _LAST_GROUP[1:] for low i
 _LOW_GROUPS = [low + high for high in _INNER_GROUP for low in _INNER_GROUP]
 """The first two bytes of a longer varint, by the number's lowest 14 bits."""
 
-_VARINT_OF_SIZE = "short_varints[size] if size < 16384 else varint(size)"
-_VARINT_OF_VALUE = (
-    "varint(value) if value > 268435455 or value < 0"
-    " else short_varints[value] if value < 16384"
-    " else low_groups[value & 16383] + short_varints[value >> 14]"
+_TAGGED_NUMBER = (
+    "b'' if not value"
+    " else {tag!r} + varint(value) if value > 268435455 or value < 0"
+    " else short{index}[value] if value < 128"
+    " else first{index}[value & 127] + short_varints[value >> 7] if value < 2097152"
+    " else {tag!r} + low_groups[value & 16383] + short_varints[value >> 14]"
 )
-"""Source of an expression for a varint. Up to 28 bits it uses the tables, because each key in a list has its
-own revisions, which would miss the cache of ``varint``."""
+"""Source of an expression for a field with a number. Up to 28 bits it uses tables, because each key in a list
+has its own revisions, which would miss the cache of ``varint``."""
+
+_TAGGED_SIZE = (
+    "short{index}[size] if size < 128 else {tag!r} + (short_varints[size] if size < 16384 else varint(size))"
+)
+"""Source of an expression for the tag and the length that precede a field's content."""
+
+_ENCODE_CONTENT = """\
+if value:
+    data{index} = {content}
+    size = len(data{index})
+    head{index} = {tagged_size}
+else:
+    head{index} = data{index} = b''"""
 
 _ENCODE_ITEMS = """\
+items{index} = []
 if type(value) is Rows:
-    encode_row = encoder_of(class{index}, value.layout, {tag!r})
+    encode_run = run_encoder_of(class{index}, value.layout, {tag!r})
     for run in value.runs():
-        parts.append(value.cache.encode(run, encode_row))
+        items{index}.append(value.cache.encode(run, encode_run))
 else:
     last = None
     for item in value:
         if item is not last:  # the puts of a txn share one response
-            last, data = item, {content}"""
+            last, data = item, {content}
+            size = len(data)
+        items{index}.append({tagged_size})
+        items{index}.append(data)"""
 
 _MASK = (1 << 64) - 1
 _SIGN = 1 << 63
@@ -83,26 +101,48 @@ def varint(number: int) -> bytes:
 
 
 @cache
-def encoder_of(cls: type, layout: Layout | None = None, tag: bytes = b"") -> Encode:
-    """Generate the encoder for a message class, or for its rows as the items of the field with ``tag``."""
-    namespace: dict[str, Any] = {"varint": varint, "short_varints": _SHORT_VARINTS, "low_groups": _LOW_GROUPS}
-    namespace |= {"Rows": Rows, "encoder_of": encoder_of}
-    lines = ["parts = []"]
+def encoder_of(cls: type) -> Encode:
+    """Generate the encoder for a message class."""
+    namespace: dict[str, Any] = {}
+    lines, encoding = _encode_fields(cls, None, namespace)
+    encode_fields: Encode = make_function(
+        f"encode_{cls.__name__}", "message", [*lines, f"return {encoding}"], namespace
+    )
+    return encode_fields
+
+
+@cache
+def run_encoder_of(cls: type, layout: Layout, tag: bytes) -> EncodeRun:
+    """Generate the encoder for a run of rows, which are items of class ``cls`` in the field with ``tag``."""
+    namespace: dict[str, Any] = {"short": _prefixed(tag)[0]}
+    body, encoding = _encode_fields(cls, layout, namespace)
+    body += [f"data = {encoding}", "size = len(data)"]
+    body += [f"parts.append({_TAGGED_SIZE.format(index='', tag=tag)})", "parts.append(data)"]
+    lines = ["parts = []", "for message in run:", *_indented(body), "return b''.join(parts)"]
+    encode_run: EncodeRun = make_function(f"encode_{cls.__name__}_rows", "run", lines, namespace)
+    return encode_run
+
+
+def _encode_fields(cls: type, layout: Layout | None, namespace: dict[str, Any]) -> tuple[list[str], str]:
+    """Return the source lines that encode each field of ``message``, and the expression that joins them."""
+    namespace |= {"varint": varint, "short_varints": _SHORT_VARINTS, "low_groups": _LOW_GROUPS}
+    namespace |= {"Rows": Rows, "run_encoder_of": run_encoder_of}
+    lines, parts = [], []
     for index, spec in enumerate(fields_of(cls)):
+        namespace[f"short{index}"], namespace[f"first{index}"] = _prefixed(tag_of(spec))
         if spec.kind is Kind.MESSAGE:
             link(namespace, f"encode{index}", encoder_of, spec.of)
             namespace[f"class{index}"] = spec.of
-        lines += [f"if value := {source_of(spec.name, layout)}:", *_indented(_encode_lines(spec, index))]
-    if tag:
-        lines += [
-            "data = b''.join(parts)",
-            "size = len(data)",
-            f"return {tag!r} + ({_VARINT_OF_SIZE}) + data",
-        ]
-    else:
-        lines.append("return b''.join(parts)")
-    encode_fields: Encode = make_function(f"encode_{cls.__name__}", "message", lines, namespace)
-    return encode_fields
+        source, part = _encode_field(spec, index)
+        lines += [f"value = {source_of(spec.name, layout)}", *source.splitlines()]
+        parts.append(part)
+    return lines, f"b''.join([{', '.join(parts)}])"
+
+
+@cache
+def _prefixed(tag: bytes) -> tuple[list[bytes], list[bytes]]:
+    """Return ``tag`` followed by each varint of one byte, and by each first byte of a longer varint."""
+    return [tag + group for group in _LAST_GROUP], [tag + group for group in _INNER_GROUP]
 
 
 def _indented(lines: Iterable[str]) -> list[str]:
@@ -115,23 +155,21 @@ def tag_of(spec: FieldSpec) -> bytes:
     return varint(spec.number << 3 | (LENGTH if has_length else VARINT))
 
 
-def _encode_lines(spec: FieldSpec, index: int) -> list[str]:
-    """Return the source lines that append a non-zero field to ``parts``."""
+def _encode_field(spec: FieldSpec, index: int) -> tuple[str, str]:
+    """Return the source that encodes ``value`` as a field, and the variables in which it leaves the parts."""
+    names = {"index": index, "tag": tag_of(spec)}
+    names["tagged_size"] = _TAGGED_SIZE.format(**names)
     content = {
         Kind.BYTES: "%s",
         Kind.STRING: "%s.encode('utf-8', 'replace')",
         Kind.MESSAGE: f"encode{index}(%s)",
     }.get(spec.kind)
-    append_tag = f"parts.append({tag_of(spec)!r})"
-    append_data = [append_tag, "size = len(data)", f"parts.append({_VARINT_OF_SIZE})", "parts.append(data)"]
     if content and spec.repeated:
-        items = _ENCODE_ITEMS.format(index=index, tag=tag_of(spec), content=content % "item")
-        return [*items.splitlines(), *_indented(_indented(append_data))]
-    if content:
-        return [f"data = {content % 'value'}", *append_data]
-    if spec.repeated:
-        return ["data = b''.join(map(varint, value))", *append_data]
-    return [append_tag, f"parts.append({_VARINT_OF_VALUE})"]
+        return _ENCODE_ITEMS.format(content=content % "item", **names), f"*items{index}"
+    if content or spec.repeated:
+        content = content or "b''.join(map(varint, %s))"
+        return _ENCODE_CONTENT.format(content=content % "value", **names), f"head{index}, data{index}"
+    return f"number{index} = {_TAGGED_NUMBER.format(**names)}", f"number{index}"
 
 
 # ---------------------------------------------------------------- decoding

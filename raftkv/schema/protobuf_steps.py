@@ -6,7 +6,7 @@ from typing import Any
 
 from raftkv.schema.base import FieldSpec, Kind, fields_of, is_flat
 from raftkv.schema.codegen import link, make_function
-from raftkv.schema.protobuf import encode, encoder_of, tag_of, varint
+from raftkv.schema.protobuf import encode, encoder_of, run_encoder_of, tag_of, varint
 from raftkv.schema.rows import Rows
 from raftkv.schema.size import encoded_size, sizer_of, varint_size
 
@@ -78,9 +78,9 @@ def _measure(message: Any, sizes: dict[int, int]) -> Generator[int, None, int]:
 
 def _measure_rows(spec: FieldSpec, rows: Rows) -> Generator[int, None, int]:
     total, tag = 0, tag_of(spec)
-    encode_row, size_of = encoder_of(spec.of, rows.layout, tag), sizer_of(spec.of, rows.layout)
+    encode_run, size_of = run_encoder_of(spec.of, rows.layout, tag), sizer_of(spec.of, rows.layout)
     for run in rows.runs():
-        if data := rows.cache.find(run, encode_row):
+        if data := rows.cache.find(run, encode_run):
             total += len(data)
         else:
             sizes = list(map(size_of, run))
@@ -130,9 +130,9 @@ def _encode_into(piece: bytearray, message: Any, sizes: dict[int, int]) -> Itera
             piece += encode(_with_only(message, spec, value))
         elif type(value) is Rows:
             yield _take(piece)
-            encode_row = encoder_of(spec.of, value.layout, tag_of(spec))
+            encode_run = run_encoder_of(spec.of, value.layout, tag_of(spec))
             for run in value.drain():
-                yield value.cache.encode(run, encode_row)
+                yield value.cache.encode(run, encode_run)
         else:
             yield from _encode_items(piece, spec, value if spec.repeated else [value], sizes)
 

@@ -10,7 +10,7 @@ from itertools import repeat
 from typing import Any, Final, NamedTuple, TypeAlias
 
 Row: TypeAlias = tuple[Any, ...]
-EncodeRow: TypeAlias = Callable[[Row], bytes]
+EncodeRun: TypeAlias = Callable[[list[Row]], bytes]
 
 RUN_BYTES: Final = 16 * 1024
 """Rows are encoded and cached in runs. A run ends once it reaches this size."""
@@ -47,16 +47,16 @@ class EncodingCache:
         self._runs: OrderedDict[object, tuple[list[Row], bytes]] = OrderedDict()
         self._bytes = 0
 
-    def find(self, run: list[Row], encode_row: EncodeRow) -> bytes | None:
+    def find(self, run: list[Row], encode_run: EncodeRun) -> bytes | None:
         """Return the encoding of a run if it is cached."""
-        known, data = self._runs.get((id(run[0]), len(run), encode_row), (None, None))
+        known, data = self._runs.get((id(run[0]), len(run), encode_run), (None, None))
         return data if known == run else None
 
-    def encode(self, run: list[Row], encode_row: EncodeRow) -> bytes:
+    def encode(self, run: list[Row], encode_run: EncodeRun) -> bytes:
         """Return the encoding of a run, which must not be changed afterwards."""
-        if data := self.find(run, encode_row):
+        if data := self.find(run, encode_run):
             return data
-        key, data = (id(run[0]), len(run), encode_row), b"".join(map(encode_row, run))
+        key, data = (id(run[0]), len(run), encode_run), encode_run(run)
         if key in self._runs:
             self._bytes -= _memory_of(*self._runs.pop(key))
         self._runs[key] = run, data

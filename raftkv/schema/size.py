@@ -41,6 +41,12 @@ def _fixed_bytes(cls: type) -> int:
     return _MAX_FIELD_BYTES * len(fields_of(cls))
 
 
+def _has_content(cls: type | None) -> bool:
+    return any(
+        spec.repeated or spec.kind in (Kind.BYTES, Kind.STRING, Kind.MESSAGE) for spec in fields_of(cls)
+    )
+
+
 @cache
 def _bounder_of(cls: type) -> Callable[[Any, int, int], int]:
     """Generate the function that adds what a message has beyond ``_fixed_bytes`` to ``total``."""
@@ -51,13 +57,16 @@ def _bounder_of(cls: type) -> Callable[[Any, int, int], int]:
         add = {Kind.BYTES: "total += len(%s)", Kind.STRING: "total += 4 * len(%s)"}.get(spec.kind)
         if spec.kind is Kind.MESSAGE:
             link(namespace, f"add{index}", _bounder_of, spec.of)
-            fixed, add = _fixed_bytes(spec.of), f"total = add{index}(%s, limit, total)"
+            fixed = _fixed_bytes(spec.of)
+            add = f"total = add{index}(%s, limit, total)" if _has_content(spec.of) else None
         if spec.repeated:
             lines += _BOUND_ITEMS.format(
                 name=spec.name, fixed=_MAX_FIELD_BYTES + fixed, add=add % "item" if add else "break"
             ).splitlines()
         elif add:
             lines += [f"if value := message.{spec.name}:", f"    {add % 'value'} + {fixed}"]
+        elif fixed:
+            lines.append(f"total += {fixed}")
     name, parameters = f"bound_{cls.__name__}", "message, limit, total"
     bound: Callable[[Any, int, int], int] = make_function(
         name, parameters, [*lines, "return total"], namespace

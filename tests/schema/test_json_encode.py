@@ -98,6 +98,18 @@ def test_large_response_is_encoded_in_bounded_chunks() -> None:
     assert all(64 * 1024 <= len(piece) < 65 * 1024 for piece in slices[:-1])
 
 
+@pytest.mark.parametrize(("count", "size"), [(1, 100), (16, 100), (1, 3000), (40, 3000)])
+def test_the_operations_of_a_txn_overfill_a_chunk_only_a_little(count: int, size: int) -> None:
+    ranges = [RangeResponse(HEADER, [KeyValue(b"k", value=b"v" * size)] * count) for _ in range(400 // count)]
+    response = TxnResponse(
+        responses=[ResponseOp(response_txn=TxnResponse(responses=[*map(ResponseOp, ranges)]))]
+    )
+    text = encode(response)
+    chunks = list(encode_chunks(response))
+    assert b"".join(chunks) == text
+    assert max(map(len, chunks)) < 70 * 1024
+
+
 int64 = st.integers(-(1 << 63), (1 << 63) - 1)
 requests = st.builds(
     RangeRequest,

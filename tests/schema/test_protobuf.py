@@ -24,7 +24,7 @@ from raftkv.schema.kv import (
     TxnResponse,
 )
 from raftkv.schema.maintenance import StatusResponse
-from raftkv.schema.size import encoded_size
+from raftkv.schema.size import encoded_size, size_bound
 from raftkv.schema.watch import WatchCreateRequest, WatchRequest
 from tests.schema.declared import google_classes, message_classes, to_google
 
@@ -84,6 +84,24 @@ def test_encoding_in_pieces_gives_the_same_bytes(message: Any, piece_bytes: int)
     with patch.object(protobuf_steps, "PIECE_BYTES", piece_bytes):
         assert measured(message, sizes)[1] == len(data)
         assert b"".join(protobuf_steps.encode_pieces(message, sizes)) == data
+
+
+@given(any_message, st.integers(0, 1000))
+def test_the_size_bound_is_never_too_low_and_knows_when_it_exceeds_a_limit(message: Any, limit: int) -> None:
+    bound = size_bound(message, 10**9)
+    assert bound >= len(protobuf.encode(message))
+    assert min(size_bound(message, limit), limit + 1) == min(bound, limit + 1)
+
+
+def test_the_size_bound_reads_nothing_beyond_its_limit() -> None:
+    for kvs in ([None] * 1000, [KeyValue(value=b"v" * 2000), None]):
+        assert size_bound(TxnResponse(responses=[ResponseOp(RangeResponse(kvs=kvs)), None]), 1000) > 1000
+
+
+def test_an_item_that_a_list_has_several_times_is_encoded_each_time() -> None:
+    one, other = ResponseOp(RangeResponse(count=1)), ResponseOp(RangeResponse(count=300))
+    response = TxnResponse(responses=[one, one, other, one, other, other])
+    assert protobuf.encode(response) == to_google(response).SerializeToString(deterministic=True)
 
 
 def measured(message: Any, sizes: dict[int, int]) -> tuple[int, int]:

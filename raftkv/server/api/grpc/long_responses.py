@@ -3,8 +3,8 @@
 gRPC sends a message's size before its content. So a response with many items is first measured, and then
 encoded piece by piece as the client reads it. A client that does not read holds no second copy of it.
 
-A response of moderate size is encoded in one pass instead, which takes less CPU time. Its bytes are held
-until the client has read them, so all such responses share a budget.
+A list or a txn's response of moderate size is encoded in one pass instead, which takes less CPU time. Its
+bytes are held until the client has read them, so all such responses share a budget.
 """
 
 from collections.abc import Iterable
@@ -12,8 +12,7 @@ from itertools import chain
 from typing import Final
 
 from raftkv.schema import protobuf, protobuf_steps
-from raftkv.schema.base import fields_of
-from raftkv.schema.kv import TxnResponse
+from raftkv.schema.kv import RangeResponse, TxnResponse
 from raftkv.schema.size import size_bound
 from raftkv.server.api.call_metrics import Call
 from raftkv.server.api.grpc import replies
@@ -21,7 +20,7 @@ from raftkv.server.api.grpc.message_reader import prefix
 from raftkv.server.api.grpc.stream import YIELD_AFTER_BYTES, Stream
 from raftkv.server.runtime.scheduler import Scheduler
 
-MAX_ONE_PASS_BYTES: Final = 320 * 1024
+MAX_ONE_PASS_BYTES: Final = 256 * 1024
 """A response whose ``size_bound`` is within this limit is encoded in one pass of at most about 2 ms."""
 
 MAX_HELD_BYTES: Final = 6 * 1024 * 1024
@@ -66,6 +65,8 @@ class LongResponses:
 
     async def _in_one_pass(self, response: object) -> bytes | None:
         """Return the encoding of a response, or None if it is too large or the budget is used up."""
+        if not isinstance(response, RangeResponse | TxnResponse):
+            return None
         size = size_bound(response, MAX_ONE_PASS_BYTES)
         if size > MAX_ONE_PASS_BYTES:
             return None
@@ -74,7 +75,8 @@ class LongResponses:
         if self._held_bytes + size > MAX_HELD_BYTES:
             return None
         message = protobuf.encode(response)
-        for spec in fields_of(type(response)):  # its callers hold it until the client has read the bytes
-            if spec.repeated:
-                setattr(response, spec.name, [])
+        if isinstance(response, RangeResponse):  # its callers hold it until the client has read the bytes
+            response.kvs = []
+        else:
+            response.responses = []
         return message

@@ -31,7 +31,7 @@ from raftkv.schema.kv import (
 from raftkv.server.state.mvcc.bounds import bounds
 from raftkv.server.state.mvcc.range import RangeScan, is_lookup, look_up
 from raftkv.server.state.mvcc.slicing import SLICE_KEYS, Sliced, batches, sort_in_slices
-from raftkv.server.state.mvcc.version_table import LATEST, IndexEntry, VersionTable, newest_of, visible_at
+from raftkv.server.state.mvcc.version_table import IndexEntry, VersionTable, newest_of
 from raftkv.server.state.mvcc.versions import CREATE, KEY, LEASE, VALUE, VERSION, Version, to_key_value
 
 _NOT_AWAITED = ResponseOp()
@@ -99,7 +99,8 @@ class WriteTxn:
             check_lease(request.lease, self._leases)
         key = request.key
         entry = self._table.entries.get(key)
-        previous = None if entry is None else visible_at(entry, LATEST)
+        newest = None if entry is None else newest_of(entry)
+        previous = newest if newest is not None and newest[VERSION] else None  # a tombstone has version 0
         value, lease = request.value, request.lease
         if request.ignore_value or request.ignore_lease:
             if previous is None:

@@ -8,7 +8,7 @@ import pytest
 from raftkv.schema import protobuf
 from raftkv.schema.kv import KeyValue, PutResponse, RangeResponse, ResponseHeader, ResponseOp, TxnResponse
 from raftkv.server.api.grpc import long_responses
-from raftkv.server.api.grpc.long_responses import MAX_ONE_PASS_BYTES, MAX_ONE_PASS_KEYS, LongResponses
+from raftkv.server.api.grpc.long_responses import MAX_ONE_PASS_BYTES, LongResponses
 from raftkv.server.api.grpc.message_reader import prefix
 from raftkv.server.api.stream_scope import ClientGone
 from raftkv.server.runtime.scheduler import Scheduler
@@ -52,8 +52,8 @@ async def scheduler():
 @pytest.mark.parametrize(
     ("count", "size", "is_one_pass"),
     [
-        (MAX_ONE_PASS_KEYS, 100, True),
-        (MAX_ONE_PASS_KEYS + 1, 1, False),
+        (1000, 100, True),
+        (4000, 1, False),
         (20, MAX_ONE_PASS_BYTES // 20, False),
     ],
 )
@@ -89,11 +89,22 @@ async def test_a_long_list_waits_for_its_turn(size, turns, scheduler):
     assert scheduler.turn.call_count == turns
 
 
-@pytest.mark.parametrize(("puts", "is_nested", "turns"), [(64, False, 0), (128, False, 2), (128, True, 1)])
-async def test_a_long_txn_waits_for_its_turns(puts, is_nested, turns, scheduler):
-    response = TxnResponse(responses=[ResponseOp(response_put=PutResponse()) for _ in range(puts)])
+@pytest.mark.parametrize(
+    ("puts", "size", "is_nested", "turns"),
+    [
+        (128, 0, False, 0),
+        (128, 1000, False, 1),
+        (64, 5000, False, 0),
+        (128, 5000, False, 2),
+        (128, 5000, True, 1),
+    ],
+)
+async def test_a_long_txn_waits_for_its_turns(puts, size, is_nested, turns, scheduler):
+    put = PutResponse(prev_kv=KeyValue(value=b"v" * size))
+    response = TxnResponse(responses=[ResponseOp(response_put=put) for _ in range(puts)])
     if is_nested:
         response = TxnResponse(responses=[ResponseOp(response_txn=response)])
     scheduler.turn = Mock(wraps=scheduler.turn)
     await LongResponses(scheduler, 5).send(Mock(), Mock(send=AsyncMock()), response)
     assert scheduler.turn.call_count == turns
+    assert bool(response.responses) == (puts * size > MAX_ONE_PASS_BYTES), "only one pass consumes it at once"

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -10,6 +11,7 @@ from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invaria
 
 from raftkv import errors
 from raftkv.lab.sim.api.store_model import StoreModel
+from raftkv.schema import protobuf
 from raftkv.schema.kv import (
     CompactionRequest,
     DeleteRangeRequest,
@@ -20,6 +22,7 @@ from raftkv.schema.kv import (
     TxnResponse,
 )
 from raftkv.server.state.leases import Leases
+from raftkv.server.state.mvcc import range as range_module
 from raftkv.server.state.mvcc import validate
 from raftkv.server.state.mvcc.range import RangeScan
 from raftkv.server.state.mvcc.store import Store
@@ -59,6 +62,8 @@ class StoreAgainstModel(RuleBasedStateMachine):
         self.model = StoreModel()
         self.leases = Leases()
         self.store = Store(self.leases)
+        self.all_lists_as_rows = patch.object(range_module, "_MAX_BUILT_PAIRS", 0)
+        self.all_lists_as_rows.start()
 
     @rule(request=PUTS | KEEPING_PUTS)
     def put(self, request: PutRequest) -> None:
@@ -164,6 +169,12 @@ class StoreAgainstModel(RuleBasedStateMachine):
             while not scan.step(budget):
                 pass
             assert scan.response() == expected
+            assert protobuf.encode(scan.response()) == protobuf.encode(expected)
+
+    @invariant()
+    def a_repeated_list_has_the_current_bytes(self) -> None:
+        request = RangeRequest(**EVERYTHING)
+        assert protobuf.encode(self.store.range(request)) == protobuf.encode(self.model.range(request))
 
     @invariant()
     def same_revisions(self) -> None:
@@ -193,6 +204,7 @@ class StoreAgainstModel(RuleBasedStateMachine):
         assert got == wanted
 
     def teardown(self) -> None:
+        self.all_lists_as_rows.stop()
         """Check every readable revision against the model, before and after physical compaction."""
         for _ in range(2):
             for revision in range(max(1, self.model.compact_revision), self.model.revision + 1):
