@@ -51,6 +51,14 @@ def test_a_page_at_an_old_revision_is_what_it_was_then(writes, staged, key, end,
     assert (found.kvs, found.count, found.more) == (expected.kvs, expected.count, expected.more)
 
 
+@pytest.mark.parametrize("key", [b"09", b"10", b"19", b"20"])
+def test_a_deletion_at_the_edge_of_a_range_does_not_change_its_old_count(key):
+    store = store_with(*KEYS)
+    request = RangeRequest(b"10", b"20", limit=1, revision=store.revision)
+    store.txn(TxnRequest(success=[delete(key)]))
+    assert finished(store.open_range(request), 2).count == 10
+
+
 @pytest.mark.parametrize(("changes", "scanned"), [(800, 100), (801, 1000)])
 def test_a_page_walks_the_rest_of_its_range_only_after_many_changes(changes, scanned):
     store = store_with(*(b"%04d" % number for number in range(1000)))
