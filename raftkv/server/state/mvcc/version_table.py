@@ -3,7 +3,7 @@
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import islice
-from typing import Any, TypeAlias
+from typing import TypeAlias
 
 from raftkv.schema.rows import EncodingCache
 from raftkv.server.state.mvcc.key_index import KeyIndex, after
@@ -61,16 +61,6 @@ def visible_at(entry: IndexEntry, revision: int) -> Version | None:
             return None
         version = entry[index - 1]
     return version if version[VERSION] else None
-
-
-def visible_versions(entries: list[Any], revision: int) -> list[Version]:
-    """Return the versions visible at ``revision``. Most are the newest of their keys, and need no call."""
-    return [
-        version
-        for entry in entries
-        if ((version := entry[-1] if type(entry) is list else entry)[MOD] <= revision and version[VERSION])
-        or (version := visible_at(entry, revision))
-    ]
 
 
 def visible_before(entry: IndexEntry, position: tuple[int, int]) -> Version | None:
