@@ -16,7 +16,7 @@ RUN_BYTES: Final = 16 * 1024
 """Rows are encoded and cached in runs. A run ends once it reaches this size."""
 
 ROW_OVERHEAD_BYTES: Final = 64
-"""What a row counts in a run, in addition to its key and value."""
+"""Size of a row in a run, in addition to its key and value."""
 
 RUN_OVERHEAD_BYTES: Final = 400
 """Memory of a cached run, in addition to its encoding and a pointer for each row."""

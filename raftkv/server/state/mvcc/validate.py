@@ -104,7 +104,7 @@ def check_write(request: object) -> None:
 
 @dataclass(slots=True)
 class TxnSummary:
-    """What ``check_txn`` has found in both branches of a txn, and in its nested txns."""
+    """Facts about both branches of a txn and its nested txns, from ``check_txn``."""
 
     operations: int = 0
     """The number of operations and compares. A nested txn counts as its content, or as one if it has none."""
