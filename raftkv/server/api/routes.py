@@ -349,6 +349,8 @@ def item_count(response: object) -> int:
         case DeleteRangeResponse():
             return len(response.prev_kvs)
         case TxnResponse():
+            if len(response.responses) > SMALL_RESPONSE_ITEMS:  # callers need to know no more than that
+                return len(response.responses)
             return len(response.responses) + sum(map(item_count, response.responses))
         case ResponseOp():
             answer = response.response_range or response.response_delete_range or response.response_txn
