@@ -35,9 +35,9 @@ def compare_before_proposing(patch: Patch) -> None:
     """Evaluate a transaction's compares before proposing it, and replicate only the chosen branch."""
     run = KvService.txn
 
-    async def decided(self: KvService, request: TxnRequest) -> TxnResponse:
+    async def decided(self: KvService, request: TxnRequest, *, of_waiter: bool = False) -> TxnResponse:
         plan = finish(txn.plan_txn(self._store.table, request, self._store.revision))
-        response = await run(self, TxnRequest(success=plan.operations))
+        response = await run(self, TxnRequest(success=plan.operations), of_waiter=of_waiter)
         response.succeeded = plan.succeeded
         return response
 
