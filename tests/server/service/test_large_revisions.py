@@ -2,22 +2,26 @@
 
 import asyncio
 import gc
+import sys
 import weakref
+from copy import copy
 from itertools import count, pairwise, zip_longest
 from unittest.mock import Mock, call
 
 import pytest
 
-from raftkv.schema.kv import DeleteRangeRequest, PutRequest, TxnRequest
+from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, TxnRequest
+from raftkv.server.api import watch_encoding
 from raftkv.server.api.grpc.watch_messages import WatchMessages
 from raftkv.server.api.http.watch_json import WatchJson
 from raftkv.server.api.watch_encoding import PIECE_EVENTS
 from raftkv.server.config import Config
 from raftkv.server.node.background import _notify_watchers
 from raftkv.server.runtime.scheduler import Lane
-from raftkv.server.service import WatchService, watch_replies
+from raftkv.server.service import WatchService
 from raftkv.server.state.mvcc.bounds import bounds
-from raftkv.server.state.watch.watchers import EVENT_OVERHEAD_BYTES, WATCH_STEP_SIZE
+from raftkv.server.state.watch.merging import EVENT_OVERHEAD_BYTES
+from raftkv.server.state.watch.watchers import REPLY_COST_BYTES, WATCH_STEP_SIZE
 from tests.server.service.fake_node import FakeNode
 from tests.server.service.fleet import add_fleet, deliver, load
 from tests.server.service.test_late_watches import over_grpc, over_json
@@ -43,13 +47,13 @@ async def client(node):
 @pytest.fixture
 def built(monkeypatch):
     """The versions from which events have been built."""
-    versions, to_event = [], watch_replies.to_event
+    versions, to_event = [], watch_encoding.to_event
 
     def counted(version, previous):
         versions.append(version)
         return to_event(version, previous)
 
-    monkeypatch.setattr(watch_replies, "to_event", counted)
+    monkeypatch.setattr(watch_encoding, "to_event", counted)
     return versions
 
 
@@ -85,7 +89,8 @@ async def test_each_form_of_a_large_revision_is_encoded_once_and_arrives_whole(c
             assert {one.watch_id for one in responses} == {watch_id}
             assert bool(fragments) == reply.fragment
             assert all(one.fragment for one in fragments) and not last.fragment
-    assert len(built) == 2 * len(forms) * KEYS
+    measured = 2  # the forms with fragments also build each event to measure it
+    assert len(built) == 2 * (len(forms) + measured) * KEYS
 
 
 @pytest.mark.parametrize("pieces", [grpc_pieces, json_pieces])
@@ -96,8 +101,9 @@ async def test_all_watchers_together_encode_one_piece_between_pauses(client, nod
 
     replies = await deletion_for(client, node, *[{"fragment": fragment}] * 5)
     counts = [0, *(len(built) for _ in zip_longest(*map(until_each_pause, replies))), len(built)]
-    assert counts[-1] == KEYS
-    assert max(later - earlier for earlier, later in pairwise(counts)) <= PIECE_EVENTS + 1
+    builds = 2 if fragment else 1
+    assert counts[-1] == builds * KEYS
+    assert max(later - earlier for earlier, later in pairwise(counts)) <= builds * (PIECE_EVENTS + 1)
 
 
 @pytest.mark.parametrize(("pieces", "send"), [(grpc_pieces, over_grpc), (json_pieces, over_json)])
@@ -113,14 +119,14 @@ async def test_a_watcher_that_leaves_halfway_takes_nothing_from_the_others(clien
 @pytest.mark.parametrize("send", [over_grpc, over_json])
 @pytest.mark.parametrize("fragment", [False, True])
 async def test_a_failed_encoding_fails_for_every_watcher(client, node, send, fragment, monkeypatch):
-    build, built = watch_replies.to_event, count()
+    build, built = watch_encoding.to_event, count()
 
     def build_until_memory_ends(*arguments):
         if next(built) > PIECE_EVENTS:
             raise MemoryError
         return build(*arguments)
 
-    monkeypatch.setattr(watch_replies, "to_event", build_until_memory_ends)
+    monkeypatch.setattr(watch_encoding, "to_event", build_until_memory_ends)
     first, second = await deletion_for(client, node, *[{"prev_kv": True, "fragment": fragment}] * 2)
     with pytest.raises(MemoryError):
         send(LIMIT, first)
@@ -133,7 +139,7 @@ async def test_a_failed_encoding_fails_for_every_watcher(client, node, send, fra
 
 async def test_an_abandoned_encoding_is_freed_without_the_garbage_collector(client, node):
     replies = await deletion_for(client, node, {}, {})
-    next(grpc_pieces(replies[0]))
+    next(grpc_pieces(copy(replies[0])))
     (encoding,) = replies[0].changes.encodings.values()
     unfinished = weakref.ref(encoding._source)
     gc.disable()
@@ -142,6 +148,19 @@ async def test_an_abandoned_encoding_is_freed_without_the_garbage_collector(clie
         assert unfinished() is None
     finally:
         gc.enable()
+
+
+@pytest.mark.parametrize("watches", [1, 2])
+async def test_a_stalled_stream_keeps_no_previous_value_that_it_has_encoded(client, node, watches):
+    value = bytes(10_000)
+    references = sys.getrefcount(value)
+    node.machine.store.put(PutRequest(b"p/", value))
+    replies = await deletion_for(client, node, *[{"prev_kv": True}] * watches)
+    await node.propose(CompactionRequest(node.machine.store.put(PutRequest(b"other")).header.revision))
+    assert sys.getrefcount(value) > references, "only the replies have it now"
+    stalled = list(map(grpc_pieces, replies))
+    assert all(len(b"".join(next(filter(None, pieces)))) > len(value) for pieces in stalled)
+    assert sys.getrefcount(value) == references
 
 
 async def test_the_sender_of_an_idle_stream_keeps_no_reply(node):
@@ -186,7 +205,7 @@ async def test_a_batch_counts_once_against_the_queue_of_a_stream_with_many_watch
 # ---------------------------------------------------------------- steps
 
 
-async def test_a_step_gives_a_large_revision_to_few_watchers_that_each_encode_it(node):
+async def test_a_step_gives_a_large_revision_to_few_watchers(node):
     load(node, 2000)
     start = node.machine.store.revision + 1
     watchers = [Recorder(bounds(b"p/", b"q%d" % number), start) for number in range(20)]
@@ -198,11 +217,12 @@ async def test_a_step_gives_a_large_revision_to_few_watchers_that_each_encode_it
     assert sum(len(watcher.waiting) for watcher in watchers) <= 4
 
 
-async def test_a_bulk_txn_under_hundreds_of_watchers_takes_one_step(node):
-    add_fleet(node, 500)
-    for _ in range(10):
-        node.machine.store.txn(TxnRequest(success=[put(b"p/%d" % n, bytes(100)) for n in range(128)]))
-    assert deliver(node) <= 10 + 1
+async def test_a_step_delivers_a_bounded_number_of_bytes_however_many_watchers_share_them(node):
+    fleet = add_fleet(node, 500)
+    node.machine.store.txn(TxnRequest(success=[put(b"p/%d" % n, bytes(100)) for n in range(128)]))
+    node.watches.step()
+    sizes = [changes.size for watcher in fleet for changes in watcher.waiting]
+    assert sum(sizes[1:]) <= WATCH_STEP_SIZE * REPLY_COST_BYTES < 2 * sum(sizes)
 
 
 @pytest.mark.parametrize(("puts", "turns"), [(1, [call(Lane.DELIVERY)] * 2), (2, [])], ids=["prompt", "late"])

@@ -47,7 +47,7 @@ class Sender:
             if size >= BATCH_BYTES:
                 await self.flush(waiting)
                 waiting, size = [], 0
-        if waiting:
+        if waiting and not self._stream.send_now(b"".join(waiting)):
             await self.flush(waiting)
         # Sending never blocks for a fast reader, so yield to the event loop explicitly. The first response is
         # exempt: if it is the only one, it then shares a socket write with the trailers.

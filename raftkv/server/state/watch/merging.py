@@ -1,15 +1,15 @@
-"""Merging of consecutive revisions into one reply for each range, when the delivery to watchers is late.
+"""Sorting of changes into one reply for each range, which has several revisions when delivery is late.
 
 A reply costs a message and a socket write for each of its watchers, whereas its events are encoded once for
 all of them. So a hundred revisions in one reply cost little more than one.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Generic, TypeAlias, TypeVar
+from itertools import repeat
+from typing import Generic, Protocol, TypeAlias, TypeVar
 
-from raftkv.server.state.mvcc.versions import Version
+from raftkv.server.state.mvcc.versions import KEY, VALUE, Version
 
 MAX_MERGED_BYTES = 45 * 1024
 """Limit on a reply of several revisions. A revision that would exceed it begins the next reply.
@@ -17,11 +17,39 @@ MAX_MERGED_BYTES = 45 * 1024
 The JSON of such a reply stays below 64 KiB, the longest line that many readers accept by default.
 """
 
-Previous: TypeAlias = dict[int, Version | None]
-"""The version that each change replaced, by the change's ``id``. The owner keeps the changes alive."""
+EVENT_OVERHEAD_BYTES = 256
+"""Added to a reply's size for each event. A merged reply then has under 200, which are encoded at once."""
 
-Group = TypeVar("Group")
+Previous: TypeAlias = dict[int, Version]
+"""The versions that changes replaced, by each change's ``id``. The owner keeps the changes alive."""
+
+
+class _Watchers(Protocol):
+    prev_kv_watchers: int
+
+
+Group = TypeVar("Group", bound=_Watchers)
 """The watchers of one range."""
+
+
+class Run(Generic[Group]):
+    """Consecutive changes of one revision that concern the same groups."""
+
+    __slots__ = ("groups", "previous", "previous_size", "size", "versions")
+
+    def __init__(self, groups: list[Group]) -> None:
+        self.groups = groups
+        self.versions: list[Version] = []
+        self.previous: Previous = {}
+        self.size = self.previous_size = 0
+
+    def append(self, version: Version, previous: Version | None) -> None:
+        """Add a change, and the version that it replaced."""
+        self.versions.append(version)
+        self.size += EVENT_OVERHEAD_BYTES + len(version[KEY]) + len(version[VALUE])
+        if previous is not None:
+            self.previous[id(version)] = previous
+            self.previous_size += len(previous[KEY]) + len(previous[VALUE])
 
 
 @dataclass(slots=True)
@@ -30,33 +58,50 @@ class Round(Generic[Group]):
 
     All replies of a round are delivered before the next round begins. Between two rounds, one progress
     notification can therefore cover all watches of a stream. ``sizes`` has the estimated bytes of each
-    reply. ``previous`` has only the groups in which a watcher wants previous values.
+    reply. ``previous`` has only the groups in which a watcher wants previous values. ``overlaps`` means that
+    a change is in the replies of several groups.
     """
 
     first_revision: int
     changes: dict[Group, list[Version]] = field(default_factory=lambda: defaultdict(list))
     sizes: dict[Group, int] = field(default_factory=lambda: defaultdict(int))
     previous: dict[Group, Previous] = field(default_factory=dict)
+    overlaps: bool = False
 
-    def has_room_for(self, later: "Round[Group]") -> bool:
-        """Return whether no reply would outgrow ``MAX_MERGED_BYTES``."""
-        return all(self.sizes.get(group, 0) + size <= MAX_MERGED_BYTES for group, size in later.sizes.items())
+    def add(self, run: Run[Group]) -> None:
+        """Add changes to the replies of their groups."""
+        changes, sizes = self.changes, self.sizes
+        self.overlaps |= len(run.groups) > 1
+        for group in run.groups:
+            changes[group] += run.versions
+            sizes[group] += run.size
+            if group.prev_kv_watchers and run.previous:
+                self.previous.setdefault(group, {}).update(run.previous)
+                sizes[group] += run.previous_size
 
-    def extend(self, later: "Round[Group]") -> None:
-        """Add the revisions of the next round."""
-        for group, versions in later.changes.items():
-            self.changes[group] += versions
-            self.sizes[group] += later.sizes[group]
-        for group, previous in later.previous.items():
-            self.previous.setdefault(group, {}).update(previous)
+    def has_room_for(self, runs: list[Run[Group]]) -> bool:
+        """Return whether no reply would outgrow ``MAX_MERGED_BYTES`` with these changes."""
+        fullest = total = 0
+        for run in runs:
+            fullest = max(fullest, *map(self.sizes.get, run.groups, repeat(0)))
+            total += run.size + run.previous_size
+        if fullest + total <= MAX_MERGED_BYTES:  # the usual case, which is much quicker to check
+            return True
+        added: Round[Group] = Round(self.first_revision)
+        for run in runs:
+            added.add(run)
+        return all(self.sizes.get(group, 0) + size <= MAX_MERGED_BYTES for group, size in added.sizes.items())
 
-
-def merge(rounds: Iterable[Round[Group]]) -> list[Round[Group]]:
-    """Join consecutive rounds for as long as there is room."""
-    merged: list[Round[Group]] = []
-    for one in rounds:
-        if merged and merged[-1].has_room_for(one):
-            merged[-1].extend(one)
-        else:
-            merged.append(one)
-    return merged
+    def alike(self) -> list[list[Group]]:
+        """Return the groups, with those that get the same reply in one list."""
+        if not self.overlaps:
+            return [[group] for group in self.changes]
+        found: list[list[Group]] = []
+        latest: dict[tuple[int, int], list[Group]] = {}
+        for group, versions in self.changes.items():
+            key = id(versions[0]), self.sizes[group]  # the size also tells whether it has previous values
+            if key not in latest or self.changes[latest[key][0]] != versions:
+                latest[key] = []
+                found.append(latest[key])
+            latest[key].append(group)
+        return found

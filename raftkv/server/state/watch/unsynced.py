@@ -5,7 +5,7 @@ from collections.abc import Callable
 from raftkv.server.state.mvcc.bounds import Bounds
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.versions import KEY, MOD, SUB, VALUE, Version
-from raftkv.server.state.watch.merging import Previous
+from raftkv.server.state.watch.merging import EVENT_OVERHEAD_BYTES, Previous
 
 MAX_REVISIONS = 1000
 """Revisions per reply, as in etcd. The rest goes into the next reply."""
@@ -91,10 +91,10 @@ class HistoryCursor:
                 self._previous[id(version)] = previous
                 self._bytes += len(previous[KEY]) + len(previous[VALUE])
 
-    def take(self) -> tuple[list[Version], Previous]:
-        """Return the whole revisions that are ready to send, if any are, and their previous versions."""
+    def take(self) -> tuple[list[Version], Previous, int]:
+        """Return any whole revisions that are ready to send, their previous versions, and their size."""
         if not self._ended:
-            return [], {}
-        found = self._found, self._previous
+            return [], {}, 0
+        found = self._found, self._previous, self._bytes + EVENT_OVERHEAD_BYTES * len(self._found)
         self._forget()
         return found

@@ -182,5 +182,6 @@ def test_every_watcher_receives_merged_changes_in_order(seed: int, merged_bytes:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("raftkv.server.state.watch.unsynced.MAX_REVISIONS", 3)
         patch.setattr("raftkv.server.state.watch.watchers.MAX_WAITING_REPLIES", 1)
+        patch.setattr("raftkv.server.state.watch.watchers.GROUPS_PER_COST", 1 + seed % 3)
         patch.setattr("raftkv.server.state.watch.merging.MAX_MERGED_BYTES", merged_bytes)
         World(Random(seed), may_merge=True).run(80)
