@@ -21,7 +21,7 @@ from raftkv.server.runtime.scheduler import Lane
 from raftkv.server.service import WatchService
 from raftkv.server.state.mvcc.bounds import bounds
 from raftkv.server.state.watch.merging import EVENT_OVERHEAD_BYTES
-from raftkv.server.state.watch.watchers import REPLY_COST_BYTES, WATCH_STEP_SIZE
+from raftkv.server.state.watch.watchers import MAX_COST_SHARERS, REPLY_COST_BYTES, WATCH_STEP_SIZE
 from tests.server.service.fake_node import FakeNode
 from tests.server.service.fleet import add_fleet, deliver, load
 from tests.server.service.test_late_watches import over_grpc, over_json
@@ -217,12 +217,14 @@ async def test_a_step_gives_a_large_revision_to_few_watchers(node):
     assert sum(len(watcher.waiting) for watcher in watchers) <= 4
 
 
-async def test_a_step_delivers_a_bounded_number_of_bytes_however_many_watchers_share_them(node):
-    fleet = add_fleet(node, 500)
+@pytest.mark.parametrize(("thousands", "sharers"), [(0, 1), (2, 3), (30, MAX_COST_SHARERS)])
+async def test_a_step_delivers_few_bytes_unless_thousands_of_revisions_wait(node, thousands, sharers):
+    fleet = add_fleet(node, 1000)
     node.machine.store.txn(TxnRequest(success=[put(b"p/%d" % n, bytes(100)) for n in range(128)]))
+    load(node, 1000 * thousands)
     node.watches.step()
     sizes = [changes.size for watcher in fleet for changes in watcher.waiting]
-    assert sum(sizes[1:]) <= WATCH_STEP_SIZE * REPLY_COST_BYTES < 2 * sum(sizes)
+    assert sum(sizes[1:]) <= sharers * WATCH_STEP_SIZE * REPLY_COST_BYTES < 2 * sum(sizes)
 
 
 @pytest.mark.parametrize(("puts", "turns"), [(1, [call(Lane.DELIVERY)] * 2), (2, [])], ids=["prompt", "late"])
