@@ -2,14 +2,13 @@
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
-from itertools import starmap
 from typing import Final, Literal
 
 from raftkv.schema.size import encoded_size
 from raftkv.schema.watch import Event, WatchResponse
 from raftkv.server.service.watch_replies import FragmentSizes, WatchReply, to_event
 from raftkv.server.state.mvcc.versions import Version
-from raftkv.server.state.watch.merging import EVENT_OVERHEAD_BYTES
+from raftkv.server.state.watch.merging import EVENT_OVERHEAD_BYTES, Previous
 
 MAX_HEAD_BYTES = 128
 """A response without its events takes fewer protobuf bytes than this."""
@@ -44,7 +43,8 @@ class EventEncoder:
     def __init__(self, encode: Callable[[Event], bytes], separator: bytes) -> None:
         self._encode = encode
         self._separator = separator
-        self._recent: dict[int, bytes] = {}  # by the version's ``id``, negated if it has a previous value
+        self._plain: dict[int, bytes] = {}  # the recent events, by the ``id`` of their versions
+        self._with_previous: dict[int, bytes] = {}
         self._versions: list[Version] = []  # while they are alive, no other version has their ``id``
         self._recent_bytes = 0
         self._expiry: asyncio.TimerHandle | None = None
@@ -61,61 +61,67 @@ class EventEncoder:
         if (pieces := changes.encodings.get(form)) is not None:
             return pieces
         previous = changes.previous if reply.prev_kv else {}
-        pairs = ((version, previous.get(id(version))) for version in changes.versions)
-        encode = self._recent_event if changes.overlaps else self._new_event
+        events = self._events(changes.versions, previous, keep=changes.overlaps)
         if may_split:
-            head_bytes = MAX_HEAD_BYTES if changes.is_shared else encoded_size(reply.response)
-            pieces = self._in_pieces(encode, pairs, FragmentSizes(head_bytes, limit))
+            sizes = FragmentSizes(
+                MAX_HEAD_BYTES if changes.is_shared else encoded_size(reply.response), limit
+            )
+            fits = (sizes.fits(to_event(version, previous.get(id(version)))) for version in changes.versions)
+            pieces = self._in_pieces(events, fits)
         elif len(changes.versions) > PIECE_EVENTS or changes.size > PIECE_BYTES:
-            pieces = self._in_pieces(encode, pairs, None)
+            pieces = self._in_pieces(events, None)
         else:
-            pieces = [self._separator.join(starmap(encode, pairs)), REPLY_END]
+            pieces = [self._separator.join(events), REPLY_END]
         if changes.is_shared:
             pieces = changes.encodings[form] = pieces if isinstance(pieces, list) else _Shared(pieces)
         return pieces
 
-    def _in_pieces(
-        self,
-        encode: Callable[[Version, Version | None], bytes],
-        pairs: Iterator[tuple[Version, Version | None]],
-        sizes: FragmentSizes | None,
-    ) -> Iterator[Piece]:
+    def _in_pieces(self, events: Iterator[bytes], fits: Iterator[bool] | None) -> Iterator[Piece]:
+        """Join events into pieces. ``fits`` tells for each whether its fragment has room for it."""
         part: list[bytes] = []
         size = 0
-        for version, previous in pairs:
-            ends_fragment = sizes is not None and not sizes.fits(to_event(version, previous))
+        for event in events:
+            ends_fragment = fits is not None and not next(fits)
             if ends_fragment or len(part) == PIECE_EVENTS or size >= PIECE_BYTES:
                 yield self._separator.join(part)
                 if ends_fragment:
                     yield FRAGMENT_END
                 yield PAUSE
                 part, size = [], 0
-            part.append(encode(version, previous))
-            size += len(part[-1])
+            part.append(event)
+            size += len(event)
+        del fits  # it still refers to the changes
         yield self._separator.join(part)
         yield REPLY_END
 
-    def _new_event(self, version: Version, previous: Version | None) -> bytes:
-        return self._encode(to_event(version, previous))
+    def _events(self, versions: list[Version], previous: Previous, *, keep: bool) -> Iterator[bytes]:
+        """Yield the encoded events. With ``keep``, take them from the recent ones, or add them to those."""
+        recent = self._with_previous if previous else self._plain
+        for version in versions:
+            if not keep or (event := recent.get(id(version))) is None:
+                event = self._encode(to_event(version, previous.get(id(version))))
+                if keep:
+                    recent[id(version)] = event
+                    self._charge(version, len(event))
+            yield event
 
-    def _recent_event(self, version: Version, previous: Version | None) -> bytes:
-        key = id(version) if previous is None else -id(version)
-        if (data := self._recent.get(key)) is None:
-            data = self._recent[key] = self._new_event(version, previous)
-            self._versions.append(version)
-            self._recent_bytes += EVENT_OVERHEAD_BYTES + len(data)
-            if self._recent_bytes > MAX_RECENT_BYTES:
-                self._forget()
-            elif self._expiry is None:
-                self._expiry = asyncio.get_running_loop().call_later(RECENT_SECONDS, self._expire)
-        return data
+    def _charge(self, version: Version, size: int) -> None:
+        self._versions.append(version)
+        self._recent_bytes += EVENT_OVERHEAD_BYTES + size
+        if self._recent_bytes > MAX_RECENT_BYTES:
+            self._forget()
+        elif self._expiry is None:
+            self._expiry = asyncio.get_running_loop().call_later(RECENT_SECONDS, self._expire)
 
     def _expire(self) -> None:
         self._expiry = None
         self._forget()
 
     def _forget(self) -> None:
-        self._recent, self._versions, self._recent_bytes = {}, [], 0
+        self._plain.clear()
+        self._with_previous.clear()
+        self._versions.clear()
+        self._recent_bytes = 0
 
 
 def by_response(response: WatchResponse, pieces: Iterable[Piece]) -> Iterator[list[bytes] | None]:

@@ -10,7 +10,9 @@ from unittest.mock import Mock, call
 
 import pytest
 
+from raftkv.schema import protobuf
 from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, TxnRequest
+from raftkv.schema.watch import WatchResponse
 from raftkv.server.api import watch_encoding
 from raftkv.server.api.grpc.watch_messages import WatchMessages
 from raftkv.server.api.http.watch_json import WatchJson
@@ -151,15 +153,18 @@ async def test_an_abandoned_encoding_is_freed_without_the_garbage_collector(clie
 
 
 @pytest.mark.parametrize("watches", [1, 2])
-async def test_a_stalled_stream_keeps_no_previous_value_that_it_has_encoded(client, node, watches):
+@pytest.mark.parametrize("fragment", [False, True])
+async def test_a_stalled_stream_keeps_no_previous_value_that_it_has_encoded(client, node, watches, fragment):
     value = bytes(10_000)
     references = sys.getrefcount(value)
     node.machine.store.put(PutRequest(b"p/", value))
-    replies = await deletion_for(client, node, *[{"prev_kv": True}] * watches)
+    replies = await deletion_for(client, node, *[{"prev_kv": True, "fragment": fragment}] * watches)
     await node.propose(CompactionRequest(node.machine.store.put(PutRequest(b"other")).header.revision))
     assert sys.getrefcount(value) > references, "only the replies have it now"
     stalled = list(map(grpc_pieces, replies))
-    assert all(len(b"".join(next(filter(None, pieces)))) > len(value) for pieces in stalled)
+    for pieces in stalled:
+        while protobuf.decode(WatchResponse, b"".join(next(filter(None, pieces)))).fragment:
+            pass
     assert sys.getrefcount(value) == references
 
 

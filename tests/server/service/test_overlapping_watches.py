@@ -148,8 +148,8 @@ async def test_kept_events_are_forgotten_after_a_while(node, monkeypatch):
     encoder = WatchMessages(1 << 20)
     for watcher in overlapping(node):
         sent(encoder, watcher)
-        assert encoder._events._recent
-        await until(lambda: not encoder._events._recent and not encoder._events._versions)
+        assert encoder._events._plain
+        await until(lambda: not encoder._events._plain and not encoder._events._versions)
 
 
 async def test_no_event_is_kept_for_ranges_that_do_not_overlap(node):
@@ -157,4 +157,4 @@ async def test_no_event_is_kept_for_ranges_that_do_not_overlap(node):
     write(node, b"a", b"b")
     deliver(node)
     assert [sent(encoder, watcher) for watcher in watchers] == [[(b"a", None)], [(b"b", None)]]
-    assert not encoder._events._recent
+    assert not encoder._events._plain
