@@ -88,7 +88,7 @@ def _show(watches: Watches, versions: list[Version]) -> None:
                 by_watcher.setdefault(watcher, []).append(version)
     for watcher, watched in by_watcher.items():
         revision = watched[0][MOD]  # the mod_revision, which all of them share
-        previous = {id(version): watches._store.previous(version) for version in watched}
+        previous = {id(version): old for version in watched if (old := watches._store.previous(version))}
         changes = EventBatch(revision, watcher.select(watched), previous)
         is_due = watcher.synced and watcher.next_revision <= revision
         # ``select`` has applied the watcher's filters, and ``take`` says whether it accepts the batch.

@@ -35,10 +35,11 @@ from raftkv.schema.kv import (
 )
 from raftkv.server.auth.principal import current_principal
 from raftkv.server.node.node import Node
-from raftkv.server.runtime.scheduler import Lane
+from raftkv.server.runtime.scheduler import SMALL_COST, Lane
 from raftkv.server.service.checks import MESSAGE_OVERHEAD_BYTES, check_message, check_proposal
 from raftkv.server.service.header import fill_header, new_header
 from raftkv.server.service.txn_cost import Cost, check_keys, estimate_cost
+from raftkv.server.service.watch import let_watchers_catch_up
 from raftkv.server.state.auth.permissions import check_request
 from raftkv.server.state.mvcc import validate
 from raftkv.server.state.mvcc.range import RangeScan, is_lookup
@@ -168,6 +169,8 @@ class KvService:
         try:
             # Only large txns wait here.
             async with self._node.scheduler.admit(cost.total, is_local=is_local, of_waiter=of_waiter):
+                if cost.total > SMALL_COST and not summary.is_read_only:
+                    await let_watchers_catch_up(self._node)
                 check_keys(cost, self._store.table)
                 if summary.is_read_only:
                     if not is_local:
