@@ -49,7 +49,7 @@ class LongResponses:
             pieces = (message,)
             call.count_response(size)
         else:
-            if type(response) is TxnResponse and len(response.responses) >= protobuf_steps.STEP_MESSAGES:
+            if _is_long_txn(response):
                 await self._scheduler.next()  # so that the first step backs off for small requests too
             sizes: dict[int, int] = {}
             size = await self._scheduler.run(protobuf_steps.size_in_steps(response, sizes))
@@ -70,7 +70,8 @@ class LongResponses:
         size = size_bound(response, MAX_ONE_PASS_BYTES)
         if size > MAX_ONE_PASS_BYTES:
             return None
-        if size > YIELD_AFTER_BYTES:  # in pieces, such a response would make way for small requests too
+        # In pieces, such a response would make way for small requests too.
+        if size > YIELD_AFTER_BYTES or (_is_long_txn(response) and self._scheduler.is_busy()):
             await self._scheduler.next()
         if self._held_bytes + size > MAX_HELD_BYTES:
             return None
@@ -80,3 +81,7 @@ class LongResponses:
         else:
             response.responses = []
         return message
+
+
+def _is_long_txn(response: object) -> bool:
+    return type(response) is TxnResponse and len(response.responses) >= protobuf_steps.STEP_MESSAGES

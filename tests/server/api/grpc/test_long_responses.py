@@ -108,3 +108,12 @@ async def test_a_long_txn_waits_for_its_turns(puts, size, is_nested, turns, sche
     await LongResponses(scheduler, 5).send(Mock(), Mock(send=AsyncMock()), response)
     assert scheduler.turn.call_count == turns
     assert bool(response.responses) == (puts * size > MAX_ONE_PASS_BYTES), "only one pass consumes it at once"
+
+
+@pytest.mark.parametrize(("puts", "turns"), [(64, 0), (128, 1)])
+async def test_a_small_response_to_many_operations_makes_way_for_small_requests(puts, turns, scheduler):
+    response = TxnResponse(responses=[ResponseOp(response_put=PutResponse())] * puts)
+    scheduler.is_busy = Mock(return_value=True)
+    scheduler.turn = Mock(wraps=scheduler.turn)
+    await LongResponses(scheduler, 5).send(Mock(), Mock(send=AsyncMock()), response)
+    assert scheduler.turn.call_count == turns
