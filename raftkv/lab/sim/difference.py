@@ -3,6 +3,7 @@
 from dataclasses import fields, is_dataclass
 from typing import Any
 
+from raftkv.schema.rows import Rows
 from raftkv.text.values import plain
 
 MAX_VALUE_CHARS = 150
@@ -13,6 +14,8 @@ def difference(found: object, expected: object, path: str = "the value") -> str:
     """Name the first innermost part that differs, with both of its values. Return "" if there is none."""
     if found == expected:
         return ""
+    if isinstance(found, Rows):
+        found = list(found)
     if type(found) is type(expected):
         found_parts, expected_parts = _parts(found), _parts(expected)
         for name in found_parts | expected_parts:
