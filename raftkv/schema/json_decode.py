@@ -8,18 +8,15 @@
 - Error texts are Go's. Nesting is limited to ``MAX_NESTING`` messages, whereas etcd has no limit.
 """
 
-import dataclasses
 import json
 import re
-from binascii import a2b_base64
-from collections.abc import Callable, Iterator
-from contextlib import suppress
+from collections.abc import Callable
 from functools import cache, partial
-from itertools import repeat
 from typing import Any, NoReturn, TypeVar
 
 from raftkv.errors import InvalidRequest, TooManyOps
 from raftkv.schema.base import ZERO, FieldSpec, Kind, fields_of
+from raftkv.schema.codegen import link, make_function
 from raftkv.schema.go_errors import MAX_DEPTH_TEXT, IllegalBase64, decode_base64, stream_error, text_error
 
 M = TypeVar("M")
@@ -38,9 +35,6 @@ MAX_PARTS = 20_000
 _MARKS = b",", b"{", b"["
 _MAX_FINDS = 100
 _SHORT_BYTES = 2048
-_VALUE_START = b'"value":"'
-_LONG_VALUE_BYTES = 16 * 1024
-_MIN_COLUMN_ITEMS = 8
 OBJECT = "map[string]json.RawMessage"
 LIST = "[]json.RawMessage"
 
@@ -53,7 +47,6 @@ RANGES = {
     Kind.UINT32: (0, (1 << 32) - 1),
     Kind.ENUM: (-(1 << 31), (1 << 31) - 1),
 }
-_QUOTED_INTEGER = re.compile(r"[ \t\r\n]*+-?(?:0|[1-9][0-9]{0,19})[ \t\r\n]*+")
 _MAX_INTEGER_CHARS = 20
 
 
@@ -80,8 +73,7 @@ def _parse_constant(text: str) -> NoReturn:
     raise _NotJson(text)
 
 
-_new_parser = partial(json.JSONDecoder, parse_float=_Literal, parse_int=_parse_int)
-_parser = _new_parser(parse_constant=_parse_constant)
+_parser = json.JSONDecoder(parse_float=_Literal, parse_int=_parse_int, parse_constant=_parse_constant)
 
 
 def decode(cls: type[M], body: bytes, max_parts: int = MAX_PARTS) -> M:
@@ -98,7 +90,7 @@ def decode(cls: type[M], body: bytes, max_parts: int = MAX_PARTS) -> M:
     if type(value) is not dict:
         # Python's parser accepts the "1" of "1." and stops, whereas Go's reports a syntax error
         raise InvalidRequest(stream_error(body) or wrong_type(value, OBJECT))
-    message: M = decoder_of(cls)(value, 0)  # type: ignore[arg-type]  # mypy: a class is hashable
+    message: M = decoder_of(cls, in_place=True)(value, 0)  # type: ignore[arg-type]  # a class is hashable
     return message
 
 
@@ -119,39 +111,15 @@ def _has_more_parts(body: bytes, limit: int) -> bool:
 
 
 def _parse(body: bytes) -> Any:
-    rest, parser = _cut_long_values(body) if len(body) > _LONG_VALUE_BYTES else (body, _parser)
-    text = rest.lstrip(b" \t\r\n").decode("utf-8", "replace")
+    text = body.lstrip(b" \t\r\n").decode("utf-8", "replace")
     if not text:
         return None
     try:
-        return parser.raw_decode(text)[0]
+        return _parser.raw_decode(text)[0]
     except RecursionError:
         raise InvalidRequest(MAX_DEPTH_TEXT) from None
     except ValueError:
         raise InvalidRequest(stream_error(body) or "invalid JSON") from None
-
-
-def _cut_long_values(body: bytes) -> tuple[bytes, json.JSONDecoder]:
-    """Decode the leading long values in place, which halves their cost. Return the rest, and its parser.
-
-    NaN stands for each value that was cut out, and the parser turns it into that value's bytes.
-    """
-    pieces, values, position = [], [], 0
-    with suppress(ValueError):  # no further value, or one that is not plain base64
-        while True:
-            start = body.index(_VALUE_START, position) + len(_VALUE_START)
-            if (end := body.index(b'"', start)) - start < _LONG_VALUE_BYTES:
-                break
-            values.append(a2b_base64(memoryview(body)[start:end], strict_mode=True))
-            pieces.append(body[position : start - 1])
-            position = end + 1
-    rest = b"NaN".join([*pieces, body[position:]])
-    if not values or rest.count(b"NaN") > len(values):
-        return body, _parser
-    values.reverse()
-    return rest, _new_parser(
-        parse_constant=lambda text: values.pop() if text == "NaN" else _parse_constant(text)
-    )
 
 
 def _check_depth(value: Any) -> None:
@@ -172,100 +140,59 @@ def camel_case(name: str) -> str:
     return re.sub(r"_([a-z])", lambda match: match.group(1).upper(), name)
 
 
-_Field = tuple[str, Convert, str | None, str]
-"""For one JSON name: the field, its converter, the spelling that takes precedence, and its oneof group."""
-
-
-def _fields_by_name(cls: type) -> dict[str, _Field]:
-    fields: dict[str, _Field] = {}
-    for spec in fields_of(cls):
-        camel, convert = camel_case(spec.name), _converter(cls, spec)
-        fields[spec.name] = (spec.name, convert, camel, spec.oneof)
-        fields[camel] = (spec.name, convert, None, spec.oneof)
-    return fields
+_READ_OBJECT = """\
+if type(value) is not dict:
+    raise InvalidRequest(wrong_type(value, OBJECT))
+if depth > MAX_NESTING:
+    raise InvalidRequest(MAX_DEPTH_TEXT.replace("[", "{"))
+depth += 1
+message = cls()
+for key, item in value.items():
+    if item is None:
+        continue"""
 
 
 @cache
-def decoder_of(cls: type[M]) -> Callable[[Any, int], M]:
-    """Return the decoder for a message class. It takes a JSON object and its nesting depth."""
-    fields: dict[str, _Field] = {}
+def decoder_of(cls: type[M], *, in_place: bool = False) -> Callable[[Any, int], M]:
+    """Generate the decoder for a message class. It takes a JSON object and its nesting depth.
 
-    def decode_object(value: Any, depth: int) -> M:
-        if type(value) is not dict:
-            raise InvalidRequest(wrong_type(value, OBJECT))
-        if depth > MAX_NESTING:
-            raise InvalidRequest(MAX_DEPTH_TEXT.replace("[", "{"))
-        if not fields:  # filled on first use, because message classes can be recursive
-            fields.update(_fields_by_name(cls))
-        message = cls()
-        chosen: dict[str, str] = {}
-        for key, item in value.items():
-            if item is None or key not in fields:
-                _check_depth(item)
-                continue
-            name, convert, rival, oneof = fields[key]
-            if rival is not None and rival in value:
-                continue
-            if oneof:
-                if oneof in chosen:
-                    setattr(message, chosen[oneof], getattr(cls(), chosen[oneof]))
-                chosen[oneof] = name
-            setattr(message, name, convert(item, depth + 1))
-        return message
-
+    ``in_place`` overwrites the object's lists, so that each message reuses the memory of the item before it.
+    """
+    namespace, specs = globals() | {"cls": cls}, fields_of(cls)
+    declared, camel_cased = [], []  # members write the declared names, so those are compared first
+    for spec in specs:
+        link(namespace, f"convert_{spec.name}", partial(_converter, spec=spec, in_place=in_place), cls)
+        rivals = [other for other in specs if spec.oneof and other.oneof == spec.oneof and other != spec]
+        store = [f"        message.{other.name} = {ZERO[other.kind]!r}" for other in rivals]
+        store.append(f"        message.{spec.name} = convert_{spec.name}(item, depth)")
+        declared.append(f"    elif key == {spec.name!r}:")
+        if (camel := camel_case(spec.name)) != spec.name:
+            declared.append(f"        if {camel!r} in value: continue")
+            camel_cased += [f"    elif key == {camel!r}:", *store]
+        declared += store
+    lines = [*_READ_OBJECT.splitlines(), *declared, *camel_cased, "    else:", "        _check_depth(item)"]
+    decode_object: Callable[[Any, int], M] = make_function(
+        f"decode_{cls.__name__}", "value, depth", [*lines, "return message"], namespace
+    )
     return decode_object
 
 
-def _converter(owner: type, spec: FieldSpec) -> Convert:
-    one = _value_converter(owner, spec)
+def _converter(owner: type, spec: FieldSpec, *, in_place: bool) -> Convert:
+    is_message = spec.kind is Kind.MESSAGE
+    one = decoder_of(spec.of, in_place=in_place) if is_message else _scalar_converter(owner, spec)
     if not spec.repeated:
         return one
     zero = _element_zero(spec)
-    columns = _columns_of(spec.of) if spec.kind is Kind.MESSAGE else None
 
     def convert_list(value: Any, depth: int) -> Any:
         if type(value) is not list:
             raise InvalidRequest(wrong_type(value, LIST))
-        if len(value) == 1 and value[0] is not None:  # the common case; a comprehension costs a call
-            return [one(value[0], depth)]
-        if columns and len(value) >= _MIN_COLUMN_ITEMS and depth <= MAX_NESTING:
-            with suppress(TypeError, ValueError):
-                return list(map(zero, *_read_columns(value, columns)))
-        return [zero() if item is None else one(item, depth) for item in value]
+        items = value if in_place else value.copy()
+        for index, item in enumerate(items):
+            items[index] = zero() if item is None else one(item, depth)
+        return items
 
     return convert_list
-
-
-def _columns_of(cls: Any) -> dict[str, Kind] | None:
-    """Return the kinds of a class's fields as they are declared, if ``_read_columns`` reads them all."""
-    plain = {spec.name: spec.kind for spec in fields_of(cls) if not (spec.repeated or spec.oneof)}
-    names = [field.name for field in dataclasses.fields(cls)]
-    is_plain = all(plain.get(name) in (Kind.BYTES, Kind.INT64) for name in names)
-    return {name: plain[name] for name in names} if is_plain else None
-
-
-def _read_columns(objects: list[Any], kinds: dict[str, Kind]) -> Iterator[list[Any]]:
-    """Convert one field of all objects at a time, which needs no call of a Python function for each value.
-
-    Raises TypeError or ValueError unless the objects are written exactly as a member writes them.
-    """
-    if {*map(type, objects)} != {dict} or not (present := set().union(*objects)) <= kinds.keys():
-        raise ValueError
-    low, high = RANGES[Kind.INT64]
-    for name, kind in kinds.items():
-        if name not in present:
-            yield [ZERO[kind]] * len(objects)
-            continue
-        texts = list(map(dict.get, objects, repeat(name), repeat("" if kind is Kind.BYTES else "0")))
-        if {*map(type, texts)} != {str}:
-            raise ValueError
-        if kind is Kind.BYTES:
-            yield [a2b_base64(text, strict_mode=True) for text in texts]
-            continue
-        numbers = list(map(int, texts))
-        if list(map(repr, numbers)) != texts or min(numbers) < low or max(numbers) > high:
-            raise ValueError
-        yield numbers
 
 
 def _element_zero(spec: FieldSpec) -> Callable[[], Any]:
@@ -274,10 +201,7 @@ def _element_zero(spec: FieldSpec) -> Callable[[], Any]:
     return {Kind.BYTES: bytes, Kind.STRING: str, Kind.BOOL: bool}.get(spec.kind, int)
 
 
-def _value_converter(owner: type, spec: FieldSpec) -> Convert:
-    if spec.kind is Kind.MESSAGE:
-        assert spec.of is not None
-        return decoder_of(spec.of)
+def _scalar_converter(owner: type, spec: FieldSpec) -> Convert:
     if spec.kind is Kind.ENUM:
         return _enum_converter(owner, spec)
     if spec.kind in RANGES:
@@ -293,8 +217,6 @@ def _to_bytes(value: Any, depth: int) -> bytes:
             return decode_base64(value)
         except IllegalBase64 as error:
             raise InvalidRequest(f"{error}: {BASE64_ADVICE}") from None
-    if type(value) is bytes:  # from ``_cut_long_values``
-        return value
     if type(value) is list:
         return bytes([_to_byte(item) for item in value])
     raise InvalidRequest(wrong_type(value, "[]uint8"))
@@ -339,7 +261,8 @@ def _integer_converter(kind: Kind) -> Convert:
     def to_integer(value: Any, depth: int) -> int:
         number = value
         if type(value) is str:
-            number = int(value) if _QUOTED_INTEGER.fullmatch(value) else _parse_quoted(value)
+            is_digits = value.isdecimal() and value.isascii() and len(value) <= _MAX_INTEGER_CHARS
+            number = int(value) if is_digits and (value[0] != "0" or value == "0") else _parse_quoted(value)
             if number is None:
                 return 0
         if type(number) is int and low <= number <= high:

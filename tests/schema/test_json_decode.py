@@ -1,22 +1,18 @@
 """JSON requests are accepted and rejected as by etcd 3.5.1's gateway, where every text was observed."""
 
 from base64 import b64encode, urlsafe_b64encode
-from unittest.mock import patch
 
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
 from raftkv.errors import InvalidRequest, TooManyOps
-from raftkv.schema import json_decode, json_encode
-from raftkv.schema.json_decode import BASE64_ADVICE, decode
+from raftkv.schema.json_decode import BASE64_ADVICE, decode, decoder_of
 from raftkv.schema.kv import (
     Compare,
     DeleteRangeRequest,
-    KeyValue,
     PutRequest,
     RangeRequest,
-    RangeResponse,
     RequestOp,
     SortOrder,
     TxnRequest,
@@ -309,83 +305,28 @@ def test_members_and_elements_are_counted_exactly(count: int) -> None:
         decode(TxnRequest, body, parts - 1)
 
 
-def outcome(cls, body):
-    try:
-        return decode(cls, body)
-    except InvalidRequest as error:
-        return str(error)
-
-
-def without_shortcuts(cls, body):
-    with patch.multiple(json_decode, _LONG_VALUE_BYTES=len(body), _MIN_COLUMN_ITEMS=len(body)):
-        return outcome(cls, body)
-
-
-ODD_VALUES = [
-    *(
-        '"AAAA"',
-        '"YQ=="',
-        '"YQ"',
-        '"foo"',
-        '"-_-_"',
-        '"NaNa"',
-        '"YQ\\u003d="',
-        '"AA AA"',
-        '"é"',
-        '""',
-        '"AAAA',
-    ),
-    *(
-        '"1"',
-        '"-1"',
-        '"-0"',
-        '"01"',
-        '"+1"',
-        '" 1"',
-        '"1_0"',
-        '"٣"',
-        '"6e1"',
-        f'"{2**63}"',
-        f'"{-(2**63) - 1}"',
-    ),
-    *("1", "1e10", "null", "true", "NaN", "Infinity", "[1]", "{}", '{"value":"AAAA"}'),
-]
-NAMES = ["key", "value", "version", "mod_revision", "modRevision", "lease", "unknown", 'x\\"value']
-ODD_PAIRS = [
-    *("null", "1", '["key"]', "{}", '{"value":NaN}]} "value":"AAAA"'),
-    *(f'{{"{name}":{value}}}' for name in NAMES for value in ODD_VALUES),
-]
-PAIRS = st.builds(
-    KeyValue, st.binary(), *[st.integers(-(2**63), 2**63 - 1)] * 3, st.binary(), st.integers(0, 1)
+@pytest.mark.parametrize(
+    "text", ["0", "-0", "7", "-7", " 7", "07", "+7", "1_0", "٣", "", "9" * 19, "9" * 5000]
 )
+def test_a_quoted_integer_is_read_like_a_json_number(text: str) -> None:
+    body = f'{{"limit":"{text}"}}'.encode()
+    if text in ("0", "-0", "7", "-7", " 7"):
+        assert decode(RangeRequest, body).limit == int(text)
+    else:
+        with pytest.raises(InvalidRequest):
+            decode(RangeRequest, body)
 
 
-def check_shortcuts(pairs):
-    body = f'{{"kvs":[{",".join(pairs)}],"count":"3"}}'.encode()
-    with patch.multiple(json_decode, _LONG_VALUE_BYTES=4, _MIN_COLUMN_ITEMS=1):
-        found = outcome(RangeResponse, body)
-    assert found == without_shortcuts(RangeResponse, body), body
-
-
-def test_shortcuts_for_long_lists_and_values_leave_every_odd_pair_as_it_is_read_otherwise() -> None:
-    for odd in ODD_PAIRS:
-        for usual in ('{"key":"YQ==","version":"2"}', '{"value":"YWJj"}'):
-            check_shortcuts([usual, odd])
-            check_shortcuts([odd, usual])
-
-
-@given(
-    st.lists(
-        PAIRS.map(lambda pair: json_encode.encode(pair).decode()) | st.sampled_from(ODD_PAIRS), max_size=4
-    )
+@pytest.mark.parametrize(
+    ("body", "wanted"), [(b'{"limit":[],"key":1}', "int64"), (b'{"key":1,"limit":[]}', "uint8")]
 )
-def test_shortcuts_for_long_lists_and_values_change_no_result_and_no_error(pairs: list[str]) -> None:
-    check_shortcuts(pairs)
+def test_the_first_wrong_field_in_the_text_is_reported(body: bytes, wanted: str) -> None:
+    with pytest.raises(InvalidRequest, match=wanted):
+        decode(RangeRequest, body)
 
 
-@pytest.mark.parametrize(("count", "size"), [(100, 10), (2, 100_000)])
-def test_a_long_list_or_value_is_not_converted_text_by_text(count: int, size: int) -> None:
-    response = RangeResponse(kvs=[KeyValue(b"%d" % n, 2, n, 1, bytes([n]) * size) for n in range(count)])
-    with patch.object(json_decode, "decode_base64", wraps=json_decode.decode_base64) as converted:
-        assert decode(RangeResponse, json_encode.encode(response)) == response
-    assert converted.call_count <= 2  # the keys of the long values
+def test_a_parsed_object_that_the_caller_keeps_is_not_changed() -> None:
+    parsed = {"success": [{"request_txn": {"compare": [{"key": "YQ=="}]}}]}
+    before = repr(parsed)
+    assert decoder_of(TxnRequest)(parsed, 0).success[0].request_txn.compare == [Compare(key=b"a")]
+    assert repr(parsed) == before
