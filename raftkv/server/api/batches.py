@@ -5,17 +5,18 @@ iteration of the event loop start together, share one timer, and are resumed dir
 await. Each is the ordinary coroutine of its service, and ends independently of the others.
 
 Such a coroutine may await any future, and is cancelled as in a task. It must not use what needs the current
-task, such as ``asyncio.timeout``, unless it wraps that part in a task of its own.
+task, such as ``asyncio.timeout``, unless it wraps that part in a task of its own or runs ``in_tasks``.
 
-A call that waits for nothing but a read barrier needs no coroutine either: the batch waits once for all such
-calls. It takes no more calls once it has started, so that wait begins after each of them has arrived. In the
-same way, equal calls that change nothing can all get the response of one.
+A call that waits for nothing but a barrier, such as a read's, needs no coroutine either: the batch waits once
+for all such calls. It takes no more calls once it has started, so that wait begins after each of them has
+arrived. In the same way, equal calls that change nothing can all get the response of one.
 """
 
 import asyncio
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
 from contextvars import copy_context
+from functools import partial
 from math import inf
 from typing import Any, TypeAlias
 
@@ -23,14 +24,19 @@ Begin: TypeAlias = Callable[[], Coroutine[Any, Any, object]]
 """Returns a call's coroutine, or raises the error that the call ends with."""
 
 Answer: TypeAlias = Callable[[Any], object]
+Barrier: TypeAlias = Callable[[Iterator[Any]], Coroutine[Any, Any, Answer]]
+"""Gets the requests that wait for it, and returns the function that then answers each of them."""
+
 OnDone: TypeAlias = Callable[["BatchedCall"], None]
 
 
 class Batches:
     """Collects the calls of one iteration of the event loop, from all connections."""
 
-    def __init__(self, barrier: Begin) -> None:
+    def __init__(self, barrier: Barrier, *, in_tasks: bool = False) -> None:
+        """With ``in_tasks``, the barrier and each call of ``start`` get a task."""
         self._barrier = barrier
+        self._call_class = _TaskCall if in_tasks else _SteppedCall
         self._newest: _Batch | None = None
 
     def start(self, begin: Begin, seconds: float | None, on_done: OnDone) -> "BatchedCall":
@@ -41,24 +47,21 @@ class Batches:
         batch = self._newest
         if batch is None or batch.has_started:
             batch = self._newest = _Batch()
-        call = _CoroutineCall(batch, begin, on_done)
-        batch.unstarted.append(call)
+        call = self._call_class(batch, begin, on_done)
         batch.timeouts[call] = inf if seconds is None else seconds
         return call
 
-    def after_barrier(
-        self, answer: Answer | None, request: object, seconds: float | None, on_done: OnDone
-    ) -> "BatchedCall":
-        """Like ``start``, for a call that is answered by ``answer(request)`` once the barrier has passed.
+    def after_barrier(self, request: object, seconds: float | None, on_done: OnDone) -> "BatchedCall":
+        """Like ``start``, for a call that is answered by the function that the barrier returns.
 
-        ``answer`` runs in the context of the batch's first such call. None stands for the barrier's result.
+        That function runs in the context of the batch's first such call, as soon as the barrier has passed.
         """
         batch = self._newest
         if batch is None or batch.has_started:
             batch = self._newest = _Batch()
         if batch.barrier is None:
-            batch.barrier = self.start(self._barrier, None, batch.pass_barrier)
-        call = _BarrierCall(batch, answer, request, on_done)
+            batch.barrier = self.start(partial(self._barrier, batch.requests()), None, batch.pass_barrier)
+        call = _BarrierCall(batch, request, on_done)
         batch.timeouts[call] = inf if seconds is None else seconds
         batch.at_barrier[call] = None
         return call
@@ -70,10 +73,10 @@ class _Batch:
     def __init__(self) -> None:
         self.loop = asyncio.get_running_loop()
         self.timeouts: dict[BatchedCall, float] = {}
-        self.unstarted: list[_CoroutineCall] = []
+        self.unstarted: list[_SteppedCall] = []
         self.at_barrier: dict[_BarrierCall, None] = {}
         self.barrier: BatchedCall | None = None
-        self.barrier_result: object = None
+        self.answer: Any = None
         self.has_started = False
         self._timer: asyncio.TimerHandle | None = None
         self._own_timers: list[asyncio.TimerHandle] = []
@@ -97,10 +100,15 @@ class _Batch:
             if seconds < inf
         ]
 
+    def requests(self) -> Iterator[object]:
+        """Yield the requests that are at the barrier when the iteration begins."""
+        for call in self.at_barrier:
+            yield call.request
+
     def pass_barrier(self, barrier: "BatchedCall") -> None:
         calls, self.at_barrier, self.barrier = self.at_barrier, {}, None
         if barrier.error is None:
-            self.barrier_result = barrier.result()
+            self.answer = barrier.result()
         for call in calls:
             call.end(barrier.error)
 
@@ -155,18 +163,17 @@ class BatchedCall(ABC):
 
 
 class _BarrierCall(BatchedCall):
-    __slots__ = ("_answer", "_request")
+    __slots__ = ("request",)
 
-    def __init__(self, batch: _Batch, answer: Answer | None, request: object, on_done: OnDone) -> None:
+    def __init__(self, batch: _Batch, request: object, on_done: OnDone) -> None:
         self._batch = batch
-        self._answer = answer
-        self._request = request
+        self.request = request
         self._on_done = on_done
 
     def result(self) -> object:
         if self.error is not None:
             raise self.error.with_traceback(None)  # the calls share it, so its traceback would grow
-        return self._batch.barrier_result if self._answer is None else self._answer(self._request)
+        return self._batch.answer(self.request)
 
     def cancel(self) -> None:
         self._leave(asyncio.CancelledError())
@@ -184,17 +191,20 @@ class _BarrierCall(BatchedCall):
 
 
 class _CoroutineCall(BatchedCall):
-    __slots__ = ("_awaited", "_begin", "_coroutine", "_has_expired", "_must_cancel", "_response", "context")
+    __slots__ = ("_awaited", "_begin", "_has_expired", "_must_cancel", "_response")
 
     def __init__(self, batch: _Batch, begin: Begin, on_done: OnDone) -> None:
-        self.context = copy_context()
         self._batch = batch
         self._begin = begin
         self._on_done = on_done
-        self._coroutine: Coroutine[Any, Any, object] | None = None
         self._awaited: asyncio.Future[Any] | None = None
         self._must_cancel = self._has_expired = False
         self._response: object = None
+        self._schedule()
+
+    @abstractmethod
+    def _schedule(self) -> None:
+        """Make the coroutine begin once the batch has started."""
 
     def result(self) -> object:
         if self.error is not None:
@@ -208,6 +218,37 @@ class _CoroutineCall(BatchedCall):
     def expire(self) -> None:
         self._has_expired = True
         self.cancel()
+
+
+class _TaskCall(_CoroutineCall):
+    __slots__ = ()
+
+    def _schedule(self) -> None:
+        self._batch.loop.create_task(self._run())
+
+    async def _run(self) -> None:
+        if not self._batch.has_started:  # an eager task begins at once
+            await asyncio.sleep(0)
+        self._awaited = asyncio.current_task()
+        try:
+            if self._must_cancel:
+                raise asyncio.CancelledError
+            self._response = await self._begin()
+        except asyncio.CancelledError as error:
+            self.end(TimeoutError() if self._has_expired else error)
+        except Exception as error:  # noqa: BLE001 - ``result`` raises it
+            self.end(error)
+        else:
+            self.end(None)
+
+
+class _SteppedCall(_CoroutineCall):
+    __slots__ = ("_coroutine", "context")
+
+    def _schedule(self) -> None:
+        self.context = copy_context()
+        self._coroutine: Coroutine[Any, Any, object] | None = None
+        self._batch.unstarted.append(self)
 
     def step(self, _: object = None) -> None:
         """Run the coroutine until it waits or ends."""

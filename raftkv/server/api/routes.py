@@ -26,12 +26,13 @@ from raftkv.schema.kv import (
 from raftkv.schema.lease import (
     LeaseKeepAliveRequest,
     LeaseLeasesResponse,
+    LeaseTimeToLiveRequest,
     LeaseTimeToLiveResponse,
 )
 from raftkv.schema.maintenance import StatusRequest, StatusResponse
 from raftkv.schema.methods import BLOCKING_REQUESTS, BY_PATH, METHODS, Kind, Method
 from raftkv.server.api import gate
-from raftkv.server.api.batches import BatchedCall, Batches, OnDone
+from raftkv.server.api.batches import Answer, BatchedCall, Batches, OnDone
 from raftkv.server.api.call_metrics import CallCounts, CallMetrics
 from raftkv.server.api.call_options import MIN_TIMEOUT_SECONDS, CallOptions, check_deadline
 from raftkv.server.api.status import CallFailed, status_of
@@ -56,7 +57,9 @@ CONCURRENCY_REQUESTS = tuple(method.request for method in METHODS if method.is_c
 SHARED_REQUESTS = frozenset({StatusRequest, MemberListRequest})
 """The calls for which one response serves all equal requests of a batch, unless they must be checked."""
 
-BATCHED_REQUESTS = (PutRequest, RangeRequest, DeleteRangeRequest, TxnRequest, *SHARED_REQUESTS)
+BATCHED_REQUESTS = SHARED_REQUESTS.union(
+    {PutRequest, RangeRequest, DeleteRangeRequest, TxnRequest, LeaseTimeToLiveRequest}
+)
 """The frequent calls, whose service methods keep to the rules in ``batches``."""
 
 SMALL_RESPONSE_ITEMS = 16
@@ -111,13 +114,13 @@ class Routes:
         self._node = node
         self.services = MemberServices(node, clock)
         self._batches = Batches(self._read_barrier)
-        self._read_key = self.services.kv.read_key
+        self._lease_queries = Batches(self.services.lease.answer_queries, in_tasks=True)
         self.calls = CallMetrics(node.metrics)
         routes = {method: self._route_of(method) for method in METHODS}
         self.by_path = {path: routes[method] for path, method in BY_PATH.items()}
         self.by_grpc_path = {method.grpc_path: route for method, route in routes.items()}
         self._shared = [
-            (request, Batches(partial(self.services.handler_of(method), request)))
+            (request, Batches(partial(_one_response, self.services.handler_of(method), request)))
             for request in (StatusRequest(), MemberListRequest(), MemberListRequest(linearizable=True))
             for method in METHODS
             if method.request is type(request)
@@ -171,15 +174,20 @@ class Routes:
         """Like ``answer``, in the next batch. ``on_done`` takes the outcome from ``BatchedCall.result``."""
         assert route.is_batched, f"{route.request.__name__} needs a task"
         if isinstance(message, RangeRequest) and is_key_read(message) and self._needs_no_check(options):
-            return self._batches.after_barrier(self._read_key, message, options.seconds, on_done)
+            return self._batches.after_barrier(message, options.seconds, on_done)
         if route.request in SHARED_REQUESTS and self._needs_no_check(options):
             for request, batches in self._shared:
                 if request == message:
-                    return batches.after_barrier(None, message, options.seconds, on_done)
-        return self._batches.start(partial(self._begin, route, message, options), options.seconds, on_done)
+                    return batches.after_barrier(message, options.seconds, on_done)
+        batches = self._batches
+        if isinstance(message, LeaseTimeToLiveRequest):
+            batches, node = self._lease_queries, self._node
+            if node.leader == node.member_id and not message.keys and self._needs_no_check(options):
+                return batches.after_barrier(message, options.seconds, on_done)
+        return batches.start(partial(self._begin, route, message, options), options.seconds, on_done)
 
     def _needs_no_check(self, options: CallOptions) -> bool:
-        """Return whether ``_begin`` would pass a range or a shared request straight to its service."""
+        """Return whether ``_begin`` would pass a read that can share a barrier straight to its service."""
         node = self._node
         if node.machine.auth.enabled or node.is_learner or not gate.admits(node, RangeRequest, options.token):
             return False
@@ -187,8 +195,9 @@ class Routes:
             return False
         return options.seconds is None or options.seconds >= MIN_TIMEOUT_SECONDS
 
-    async def _read_barrier(self) -> None:
+    async def _read_barrier(self, _requests: object) -> Answer:
         await self._node.read_barrier()
+        return self.services.kv.read_key
 
     def _begin(self, route: Route[R], message: R, options: CallOptions) -> Answering:
         """Return the coroutine of a unary call, which the caller has to cancel at its deadline.
@@ -310,6 +319,11 @@ class Routes:
         if not token:
             return Principal(name or "", auth.revision)
         return self._node.tokens.principal_of(token, auth.revision)
+
+
+async def _one_response(call: Unary[R], request: R, _equal_requests: object) -> Answer:
+    response = await call(request)
+    return lambda _: response
 
 
 async def _wait_in_task(options: CallOptions, wait: Callable[[], Awaitable[None]]) -> CallOptions:

@@ -5,11 +5,11 @@ forward keep-alives and time-to-live requests to it.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from itertools import repeat, takewhile
 from typing import Any
 
-from raftkv.errors import PermissionDenied, TooManyLeases
+from raftkv.errors import NotLeader, PermissionDenied, TooManyLeases
 from raftkv.schema.lease import (
     LeaseGrantRequest,
     LeaseGrantResponse,
@@ -120,6 +120,24 @@ class LeaseService:
             keys = self._node.machine.store.table.attachments.unsorted_keys_of(request.ID)
             await self._check_keys(keys)
         return LeaseTimeToLiveResponse(current_header(self._node), request.ID, left, granted, keys)
+
+    async def answer_queries(
+        self, requests: Iterable[LeaseTimeToLiveRequest]
+    ) -> Callable[[LeaseTimeToLiveRequest], LeaseTimeToLiveResponse]:
+        """Like ``time_to_live`` without keys, for requests that have arrived together at the leader.
+
+        Returns the function that answers each, which must be called before the next ``await``. If this member
+        has stepped down meanwhile, the answers are those of the next leader.
+        """
+        node, began = self._node, asyncio.get_running_loop().time()
+        try:
+            query = await node.lessor.confirm_for_queries()
+        except NotLeader:
+            leases = [request.ID for request in requests]
+            forwarded = [node.forward_to_leader_with_retry(TimeToLive(lease), began) for lease in leases]
+            query = dict(zip(leases, await asyncio.gather(*forwarded), strict=True)).__getitem__
+        header = current_header(node)
+        return lambda request: LeaseTimeToLiveResponse(header, request.ID, *query(request.ID))
 
     async def leases(self, request: LeaseLeasesRequest) -> LeaseLeasesResponse:
         """List the leases that this member knows. The leader sorts them by expiry time."""

@@ -13,6 +13,11 @@ import pytest
 from raftkv.server.api.batches import Batches
 
 
+@pytest.fixture(params=[False, True], ids=["stepped", "in tasks"])
+def batches(request) -> Batches:
+    return Batches(barrier=None, in_tasks=request.param)
+
+
 def start(batches, begin, seconds=None):
     """Return a call, and a future with its response or the class of its error."""
     outcome = asyncio.Future()
@@ -43,8 +48,8 @@ async def test_calls_end_independently_and_have_no_task() -> None:
     assert await first == 1
 
 
-async def test_each_call_has_its_own_deadline() -> None:
-    batches, passed = Batches(barrier=None), asyncio.Event()
+async def test_each_call_has_its_own_deadline(batches: Batches) -> None:
+    passed = asyncio.Event()
     never, late, second, first = (
         start(batches, passed.wait, limit)[1] for limit in (None, 3600, 0.02, 0.001)
     )
@@ -54,7 +59,7 @@ async def test_each_call_has_its_own_deadline() -> None:
 
 
 @pytest.mark.parametrize("moment", ["queued", "waiting", "woken"])
-async def test_cancelled_call_cleans_up_and_goes_no_further(moment: str) -> None:
+async def test_cancelled_call_cleans_up_and_goes_no_further(batches: Batches, moment: str) -> None:
     future, steps = asyncio.Future(), []
 
     async def serve():
@@ -65,7 +70,7 @@ async def test_cancelled_call_cleans_up_and_goes_no_further(moment: str) -> None
             await asyncio.sleep(0)
             steps.append("cleaned up")
 
-    call, outcome = start(Batches(barrier=None), serve, 3600)
+    call, outcome = start(batches, serve, 3600)
     if moment != "queued":
         await asyncio.sleep(0)
     if moment == "woken":
@@ -76,8 +81,8 @@ async def test_cancelled_call_cleans_up_and_goes_no_further(moment: str) -> None
     assert steps == ([] if moment == "queued" else ["cleaned up"])
 
 
-async def test_calls_do_not_share_context_variables() -> None:
-    user, batches = ContextVar("user", default="nobody"), Batches(barrier=None)
+async def test_calls_do_not_share_context_variables(batches: Batches) -> None:
+    user = ContextVar("user", default="nobody")
 
     async def serve(name):
         before = user.get()
@@ -98,7 +103,7 @@ async def test_failing_callback_does_not_hold_up_the_batch() -> None:
     assert [type(error) for error in reported] == [ZeroDivisionError]
 
 
-async def test_failed_call_frees_its_request_without_the_garbage_collector() -> None:
+async def test_failed_call_frees_its_request_without_the_garbage_collector(batches: Batches) -> None:
     async def serve(request):
         raise KeyError
 
@@ -106,11 +111,18 @@ async def test_failed_call_frees_its_request_without_the_garbage_collector() -> 
     reference = weakref.ref(request)
     gc.disable()
     try:
-        assert await start(Batches(barrier=None), partial(serve, request), 3600)[1] is KeyError
+        assert await start(batches, partial(serve, request), 3600)[1] is KeyError
         del request
         assert reference() is None
     finally:
         gc.enable()
+
+
+async def test_an_eager_task_begins_only_with_its_batch() -> None:
+    asyncio.get_running_loop().set_task_factory(getattr(asyncio, "eager_task_factory", None))  # 3.12
+    _, outcome = start(Batches(barrier=None, in_tasks=True), lambda: 1 / 0)
+    assert not outcome.done()
+    assert await outcome is ZeroDivisionError
 
 
 @pytest.mark.medium

@@ -247,7 +247,17 @@ class Lessor:
         The result assumes that some time has passed, even if a millisecond clock shows none. Raises
         NotLeader, RequestTimedOut, NodeStopped.
         """
+        return (await self.confirm_for_queries())(lease)
+
+    async def confirm_for_queries(self) -> Callable[[int], tuple[int, int]]:
+        """Like ``time_to_live``, for all queries that have arrived: return the function that answers each.
+
+        The confirmation of leadership covers that function only until the caller's next ``await``.
+        """
         await self._confirm_leadership()
+        return self._time_to_live
+
+    def _time_to_live(self, lease: int) -> tuple[int, int]:
         granted = self._leases.granted(lease)
         if granted is None:
             return -1, 0

@@ -26,9 +26,12 @@ from raftkv.schema.lease import (
     LeaseGrantRequest,
     LeaseKeepAliveRequest,
     LeaseKeepAliveResponse,
+    LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse,
 )
 from raftkv.schema.maintenance import StatusRequest, StatusResponse
 from raftkv.server.api.grpc.connection import Http2Connection
+from raftkv.server.node.leader_rpc import TimeToLive
 from raftkv.server.node.renewals import MAX_BATCH_LEASES
 from raftkv.server.service import KvService
 from raftkv.server.state.auth.store import MEMBER, Principal
@@ -42,6 +45,7 @@ PATHS = {
     RangeRequest: "KV/Range",
     StatusRequest: "Maintenance/Status",
     MemberListRequest: "Cluster/MemberList",
+    LeaseTimeToLiveRequest: "Lease/LeaseTimeToLive",
 }
 LINEARIZABLE_LIST = MemberListRequest(linearizable=True)
 
@@ -354,7 +358,9 @@ async def test_member_lists_share_only_a_barrier_that_begins_after_them(client: 
     assert await client.results(late) == ["0"]
 
 
-@pytest.mark.parametrize("request_", [StatusRequest(), MemberListRequest(), LINEARIZABLE_LIST])
+@pytest.mark.parametrize(
+    "request_", [StatusRequest(), MemberListRequest(), LINEARIZABLE_LIST, LeaseTimeToLiveRequest(7)]
+)
 async def test_calls_are_checked_before_they_share_anything(client: Client, node: FakeNode, request_) -> None:
     node.leader = NO_NODE
     assert await client.results(await client.call(request_, headers=[("hasleader", "true")])) == ["14"]
@@ -366,3 +372,40 @@ async def test_calls_are_checked_before_they_share_anything(client: Client, node
     node.tokens.principal_of = lambda _, revision: Principal("root", revision)
     root = client.add(PATHS[type(request_)], raw.framed(request_), ("token", "root.1"))
     assert await client.results([root, *await client.call(request_)]) == ["0", "3"]
+
+
+# ---------------------------------------------------------------- time to live
+
+
+async def test_queries_share_a_confirmation_and_have_their_own_results(client: Client, node) -> None:
+    for request in (LeaseGrantRequest(60, 7), LeaseGrantRequest(30, 9), PutRequest(b"a", lease=7)):
+        await node.propose(request)
+    numbers = await client.call(*map(LeaseTimeToLiveRequest, (9, 8, 7)))
+    assert (await client.results(numbers), node.barriers) == (["0"] * 3, 1)
+    numbers += await client.call(LeaseTimeToLiveRequest(7, keys=True))
+    await client.results(numbers)
+    found = [client.messages(LeaseTimeToLiveResponse, number)[0] for number in numbers]
+    expected = [(9, 30, []), (8, 0, []), (7, 60, []), (7, 60, [b"a"])]
+    assert [(one.ID, one.grantedTTL, one.keys) for one in found] == expected
+
+
+async def test_queries_go_to_the_next_leader_in_the_time_that_they_have_left(client: Client, node) -> None:
+    forwarded = []
+
+    async def forward(question, began):
+        forwarded.append((question, began <= deposed_at))
+        return [question.lease, 99]
+
+    await node.propose(LeaseGrantRequest(60, 7))
+    node.forward_to_leader_with_retry = forward
+    node.hold.clear()  # for ever, as with a stalled disk
+    numbers = await client.call(*map(LeaseTimeToLiveRequest, (7, 8, 9)))
+    await client.sync()
+    client.h2.reset_stream(numbers.pop())
+    await client.sync()
+    deposed_at = asyncio.get_running_loop().time()
+    node.lessor.demote()
+    assert await client.results(numbers) == ["0", "0"]
+    found = [client.messages(LeaseTimeToLiveResponse, number)[0] for number in numbers]
+    assert [(one.TTL, one.grantedTTL) for one in found] == [(7, 99), (8, 99)]
+    assert forwarded == [(TimeToLive(7), True), (TimeToLive(8), True)]
