@@ -9,7 +9,6 @@ from collections import deque
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from contextvars import ContextVar
 from functools import partial
-from io import BytesIO
 from ssl import SSLContext
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
@@ -488,14 +487,15 @@ async def _content(
     endpoint: Endpoint, response: aiohttp.ClientResponse, on_part: Callable[[], None] = lambda: None
 ) -> bytes:
     """Read a response's body. ``on_part`` is called whenever a part has arrived and more is to come."""
-    content = BytesIO()  # with a list of parts, a long body would take twice the memory
+    parts, size = [], 0
     while not response.content.at_eof():
         if not response.content.is_eof():
             on_part()
-        content.write(await response.content.readany())
-        if content.tell() > MAX_REPLY_BYTES:
+        parts.append(await response.content.readany())
+        size += len(parts[-1])
+        if size > MAX_REPLY_BYTES:
             raise too_large(endpoint, response.status, MAX_REPLY_BYTES)
-    return content.getvalue()
+    return b"".join(parts)
 
 
 @contextlib.contextmanager
