@@ -247,13 +247,13 @@ class LeaderRpc:
             except (NotLeader, LeaderMoving):
                 await self._pause_before(deadline, NoLeader("none of the members contacted was the leader"))
 
-    async def call_with_retry(self, request: RpcRequest) -> Any:
+    async def call_with_retry(self, request: RpcRequest, began: float | None = None) -> Any:
         """Execute an idempotent request on the leader, and retry until it responds.
 
-        Each attempt goes to the current leader. Raises NoLeader, RequestTimedOut, PeerProtocolError,
-        NodeStopped, or the leader's error.
+        Each attempt goes to the current leader. The timeout counts from the loop's time ``began``, by default
+        from now. Raises NoLeader, RequestTimedOut, PeerProtocolError, NodeStopped, or the leader's error.
         """
-        deadline = asyncio.get_running_loop().time() + self._timeout
+        deadline = (asyncio.get_running_loop().time() if began is None else began) + self._timeout
         while True:
             try:
                 return await self._attempt(request, deadline)

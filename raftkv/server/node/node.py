@@ -306,13 +306,13 @@ class Node:
         """Execute a request on the leader at most once. Raises as ``LeaderRpc.call`` does."""
         return await self._leader_rpc.call(request)
 
-    async def forward_to_leader_with_retry(self, request: RpcRequest) -> Any:
+    async def forward_to_leader_with_retry(self, request: RpcRequest, began: float | None = None) -> Any:
         """Execute an idempotent request on the leader; see ``LeaderRpc.call_with_retry``.
 
         A timeout is raised as NoLeader if no leader is known by then.
         """
         try:
-            return await self._leader_rpc.call_with_retry(request)
+            return await self._leader_rpc.call_with_retry(request, began)
         except RequestTimedOut:
             if self.has_leader:
                 raise

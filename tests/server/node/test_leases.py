@@ -162,6 +162,9 @@ async def test_leases_do_not_expire_without_a_leader() -> None:
         with pytest.raises(NoLeader):
             await node.forward_to_leader_with_retry(TimeToLive(7))
         assert round(asyncio.get_running_loop().time() - begin, 6) >= node.config.request_timeout
+        with pytest.raises(NoLeader):
+            await node.forward_to_leader_with_retry(TimeToLive(7), began=begin)
+        assert asyncio.get_running_loop().time() - begin < 2 * node.config.request_timeout - 1
         with pytest.raises(RequestTimedOut):
             await node.propose(LeaseRevokeRequest(7))
 

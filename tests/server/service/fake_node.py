@@ -95,7 +95,7 @@ class FakeNode:
         self.events: list[Event] = []
         self.emit = self.events.append
         self.latency = LoopLatency(asyncio.get_running_loop().time, discard)
-        self.expiry = self._make_expiry()
+        self.expiry = self.lessor = self._make_expiry()
         self.fail_question: RaftKvError | None = None
         self.backup_file = FakeFile(b"")
         self.backups = 0
@@ -118,7 +118,7 @@ class FakeNode:
         expiry.promote(self.term)
         return expiry
 
-    async def forward_to_leader_with_retry(self, question: RpcRequest) -> Any:
+    async def forward_to_leader_with_retry(self, question: RpcRequest, began: float | None = None) -> Any:
         if self.fail_question is not None:
             raise self.fail_question
         match question:

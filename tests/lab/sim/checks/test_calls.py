@@ -47,6 +47,11 @@ USERS = at_n1(
 LOGIN = [*USERS, "at 1.5 c1 via n1 login name=ann password=p"]
 
 READS = api("network 10ms..10ms", "at 2 c1 via n2 range key=a", "at 2.005 c2 via n2 range key=a")
+GRANT = at_n1("grant ID=1 TTL=60")
+QUERIES = api("network 10ms..10ms", *GRANT, "at 2 c1 via n1 ttl ID=1", "at 2.005 c2 via n1 ttl ID=1")
+DEPOSED = api(
+    *GRANT, "at 1.5 isolate n1 both for 2", "at 1.6 c1 via n1 ttl ID=1", "at 1.6 c2 via n1 ttl ID=2", end=6
+)
 ISOLATED = api(
     "at 1 c3 via n3 watch key=a require-leader",
     "at 1.1 isolate n3 both for 4",
@@ -56,6 +61,7 @@ ISOLATED = api(
     end=5,
 )
 RENEWALS = api(*USERS, "at 2 c2 via n1 renew 1 1 as=ann", "at 2 c1 via n1 login name=ann password=wrong")
+QUERY_WITHOUT_USER = api(*USERS, "at 2 c2 via n1 ttl ID=1")
 NEW_TOKEN = api(*LOGIN, "at 1.4 hung-disk n3 for 0.4", "at 1.5 c1 via n3 status token=ann")
 TOKEN_WITHOUT_LEADER = api(
     *LOGIN, "at 1.4 isolate n3 both for 4", "at 1.6 c2 via n3 watch key=a token=ann require-leader", end=6
@@ -92,6 +98,9 @@ FUTURE_WATCHES = api(
 
 BUGS = [
     ("read round", READS, Batches, "after_barrier", " or batch.has_started", ""),
+    ("read round", QUERIES, Batches, "after_barrier", " or batch.has_started", ""),
+    ("read round", DEPOSED, Lessor, "confirm_for_queries", "await self._confirm_leadership()", "pass"),
+    ("model response", QUERY_WITHOUT_USER, Routes, "start", "keys and self._needs_no_check(options)", "keys"),
     ("call options", ISOLATED, Batches, "start", "inf if seconds is None else seconds", "inf"),
     ("call options", ISOLATED, routes, "_with_timeout", "asyncio.timeout(seconds)", "asyncio.timeout(0.1)"),
     ("call options", ISOLATED, Routes, "_checked", "raise NoLeader", "pass"),

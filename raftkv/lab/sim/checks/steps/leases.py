@@ -14,6 +14,8 @@ from raftkv.lab.sim.api.model import Lease
 from raftkv.lab.sim.api.record import LeaseAnswers
 from raftkv.lab.sim.checks.steps.base import StepCheck
 from raftkv.lab.sim.checks.steps.reads import Arrival, ReadCheck
+from raftkv.lab.sim.world.calls import ClientStream
+from raftkv.lab.sim.world.handlers import on
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import Entry, EntryKind, Role, Snapshot
 from raftkv.schema.lease import LeaseKeepAliveRequest, LeaseTimeToLiveRequest
@@ -81,7 +83,10 @@ class LeaseCheck(StepCheck):
         self._read_leases()
         intercept(lessor, "keep_alive", self._keep_alive)
         intercept(lessor, "keep_alive_batch", self._keep_alive_batch)
-        intercept(lessor, "time_to_live", self._time_to_live)
+        intercept(lessor, "confirm_for_queries", self._confirm_for_queries)
+        self._queries: dict[ClientStream, tuple[Arrival, int]] = {}
+        on(self.probe.connection, "opened", self._opened)
+        on(self.probe.connection, "responded", self._responded)
         self.world.get(LeaseChecks)[self.member.number] = self
 
     def is_due(self, lease: int) -> bool:
@@ -274,14 +279,28 @@ class LeaseCheck(StepCheck):
         elif seconds:
             self._timers[lease] = _Timer(self.probe.local_time(), seconds)
 
-    async def _time_to_live(self, time_to_live: Callable[[int], Awaitable[Any]], lease: int) -> Any:
-        """Let the lessor answer a query for a lease's time, and check that it is a linearizable read."""
+    async def _confirm_for_queries(self, confirm: Callable[[], Awaitable[Any]]) -> Any:
+        """Let the lessor answer queries for leases' times, and check that each is a linearizable read."""
         arrival, term = self._reads.arrival(), self._leading_term()
-        left, granted = await time_to_live(lease)
-        self._answers.add(LeaseTimeToLiveRequest, lease, left)
-        self._check_leader(term, f"reported the remaining time of lease {lease}")
-        self._reads.check(arrival, f"the remaining time of lease {lease}")
-        return left, granted
+        time_to_live = await confirm()
+
+        def checked(lease: int) -> tuple[int, int]:
+            left, granted = time_to_live(lease)
+            self._answers.add(LeaseTimeToLiveRequest, lease, left)
+            self._check_leader(term, f"reported the remaining time of lease {lease}")
+            self._reads.check(arrival, f"the remaining time of lease {lease}")
+            return left, granted
+
+        return checked
+
+    def _opened(self, stream: ClientStream) -> None:
+        if isinstance(stream.call.request, LeaseTimeToLiveRequest) and (term := self._leading_term()):
+            self._queries[stream] = self._reads.arrival(), term
+
+    def _responded(self, stream: ClientStream, response: Any) -> None:
+        """Check that a client's query has not shared a confirmation that began before it arrived."""
+        if (query := self._queries.pop(stream, None)) and query[1] == self._leading_term():
+            self._reads.check(query[0], f"the remaining time of lease {response.ID}")
 
     def _check_leader(self, term: int, did: str) -> None:
         if not term or term != self._leading_term():
