@@ -5,7 +5,9 @@ because the course and the simulator run without it.
 """
 
 import os
+import secrets
 import signal
+import subprocess
 import sys
 import time
 import warnings
@@ -21,8 +23,6 @@ if TYPE_CHECKING:
     import psutil
 
 if sys.platform == "win32":
-    import subprocess
-
     from raftkv.platform import _windows
 
     OWN_GROUP: Mapping[str, Any] = {"creationflags": subprocess.CREATE_NEW_PROCESS_GROUP}
@@ -201,8 +201,6 @@ class ProcessTree(Process):
 
 def new_mark() -> str:
     """Return the name of a new environment variable, which identifies the processes that inherit it."""
-    import secrets  # slow to import
-
     return MARK_PREFIX + secrets.token_hex(8).upper()
 
 
@@ -261,18 +259,10 @@ def command_line(pid: int) -> str | None:
 
 
 def command_lines() -> dict[int, tuple[str, ...]]:
-    """Return the arguments of all visible processes, by pid.
-
-    On Linux, psutil would add a fifth to the time of a client command that looks for local clusters.
-    """
-    found = {}
-    if _has_proc():
-        for name in filter(str.isdecimal, os.listdir(_PROC)):  # noqa: PTH208
-            with suppress(OSError), open(f"{_PROC}/{name}/cmdline", "rb", buffering=0) as file:  # noqa: PTH123
-                found[int(name)] = tuple(os.fsdecode(file.read()).split("\0")[:-1])
-        return found
+    """Return the arguments of all visible processes, by pid."""
     import psutil
 
+    found = {}
     for pid in psutil.pids():
         with _if_visible():
             found[pid] = _arguments(psutil.Process(pid))

@@ -69,15 +69,6 @@ def test_snapshot_save_does_not_import_the_server() -> None:
     assert subprocess.check_output([sys.executable, "-c", code], env=environment(), text=True) == "[]\n"
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="other systems need psutil")
-def test_the_search_for_local_clusters_imports_no_heavy_modules() -> None:
-    code = (
-        "import sys; from raftkv.lab.cluster import advice; advice.running_clusters(); "
-        "print(sorted({'psutil', 'secrets', 'subprocess'} & {*sys.modules}))"
-    )
-    assert subprocess.check_output([sys.executable, "-c", code], env=environment(), text=True) == "[]\n"
-
-
 def test_client_subcommand_collects_no_garbage_until_it_exits() -> None:
     code = (
         "import atexit, gc; from raftkv.cli.main import main; "
