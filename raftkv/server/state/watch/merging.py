@@ -1,12 +1,14 @@
 """Sorting of changes into one reply for each range, which has several revisions when delivery is late.
 
 A reply costs a message and a socket write for each of its watchers, whereas its events are encoded once for
-all of them. So a hundred revisions in one reply cost little more than one.
+all of them. So a hundred revisions in one reply cost little more than one. Clients limit the size of a reply,
+so late delivery also gives a watcher its replies of several rounds at a time: a *burst*.
 """
 
 from collections import defaultdict
+from collections.abc import Iterator
 from dataclasses import dataclass, field
-from itertools import repeat
+from itertools import groupby, islice, repeat
 from typing import Generic, Protocol, TypeAlias, TypeVar
 
 from raftkv.server.state.mvcc.versions import KEY, VALUE, Version
@@ -16,6 +18,9 @@ MAX_MERGED_BYTES = 45 * 1024
 
 The JSON of such a reply stays below 64 KiB, the longest line that many readers accept by default.
 """
+
+MAX_BURST_ROUNDS = 8
+"""Limit on the rounds of a burst. A stream wakes once for its replies, and sends them in few socket writes."""
 
 EVENT_OVERHEAD_BYTES = 256
 """Added to a reply's size for each event. A merged reply then has under 200, which are encoded at once."""
@@ -56,10 +61,8 @@ class Run(Generic[Group]):
 class Round(Generic[Group]):
     """One or more consecutive whole revisions. Each group gets its changes among them in one reply.
 
-    All replies of a round are delivered before the next round begins. Between two rounds, one progress
-    notification can therefore cover all watches of a stream. ``sizes`` has the estimated bytes of each
-    reply. ``previous`` has only the groups in which a watcher wants previous values. ``overlaps`` means that
-    a change is in the replies of several groups.
+    ``sizes`` has the estimated bytes of each reply. ``previous`` has only the groups in which a watcher wants
+    previous values. ``overlaps`` means that a change is in the replies of several groups.
     """
 
     first_revision: int
@@ -105,3 +108,31 @@ class Round(Generic[Group]):
                 found.append(latest[key])
             latest[key].append(group)
         return found
+
+
+def bursts(rounds: list[Round[Group]]) -> Iterator[list[Round[Group]]]:
+    """Split rounds into bursts. A revision that exceeds ``MAX_MERGED_BYTES`` is a burst of its own.
+
+    All replies of a burst are delivered before the next one begins. Between two bursts, one progress
+    notification can therefore cover all watches of a stream.
+    """
+    for is_large, some in groupby(rounds, lambda one: max(one.sizes.values()) > MAX_MERGED_BYTES):
+        while burst := list(islice(some, 1 if is_large else MAX_BURST_ROUNDS)):
+            yield burst
+
+
+def by_recipients(burst: list[Round[Group]]) -> list[tuple[list[Group], list[Round[Group]]]]:
+    """Return lists of groups with the rounds in which they get the same replies, in order for each group."""
+    if len(burst) == 1:
+        return [(groups, burst) for groups in burst[0].alike()]
+    found: list[tuple[list[Group], list[Round[Group]]]] = []
+    latest: dict[Group, int] = {}  # the position of each group's last item in ``found``
+    for one in burst:
+        for groups in one.alike():
+            at = latest.get(groups[0])
+            if at is not None and found[at][0] == groups and all(latest[group] == at for group in groups):
+                found[at][1].append(one)
+            else:
+                latest.update(dict.fromkeys(groups, len(found)))
+                found.append((groups, [one]))
+    return found
