@@ -5,9 +5,7 @@ all of them. So a hundred revisions in one reply cost little more than one. Clie
 so late delivery also gives a watcher its replies of several rounds at a time: a *burst*.
 """
 
-from collections import defaultdict
 from collections.abc import Iterator
-from dataclasses import dataclass, field
 from itertools import groupby, islice, repeat
 from typing import Generic, Protocol, TypeAlias, TypeVar
 
@@ -20,7 +18,7 @@ The JSON of such a reply stays below 64 KiB, the longest line that many readers 
 """
 
 MAX_BURST_ROUNDS = 8
-"""Limit on the rounds of a burst. A stream wakes once for its replies, and sends them in few socket writes."""
+"""Limit on the rounds of a burst. A stream wakes once for its replies, and they share socket writes."""
 
 EVENT_OVERHEAD_BYTES = 256
 """Added to a reply's size for each event. A merged reply then has under 200, which are encoded at once."""
@@ -57,7 +55,6 @@ class Run(Generic[Group]):
             self.previous_size += len(previous[KEY]) + len(previous[VALUE])
 
 
-@dataclass(slots=True)
 class Round(Generic[Group]):
     """One or more consecutive whole revisions. Each group gets its changes among them in one reply.
 
@@ -65,19 +62,25 @@ class Round(Generic[Group]):
     previous values. ``overlaps`` means that a change is in the replies of several groups.
     """
 
-    first_revision: int
-    changes: dict[Group, list[Version]] = field(default_factory=lambda: defaultdict(list))
-    sizes: dict[Group, int] = field(default_factory=lambda: defaultdict(int))
-    previous: dict[Group, Previous] = field(default_factory=dict)
-    overlaps: bool = False
+    __slots__ = ("changes", "first_revision", "overlaps", "previous", "sizes")
+
+    def __init__(self, first_revision: int) -> None:
+        self.first_revision = first_revision
+        self.changes: dict[Group, list[Version]] = {}
+        self.sizes: dict[Group, int] = {}
+        self.previous: dict[Group, Previous] = {}
+        self.overlaps = False
 
     def add(self, run: Run[Group]) -> None:
         """Add changes to the replies of their groups."""
         changes, sizes = self.changes, self.sizes
         self.overlaps |= len(run.groups) > 1
         for group in run.groups:
-            changes[group] += run.versions
-            sizes[group] += run.size
+            if group in changes:
+                changes[group] += run.versions
+                sizes[group] += run.size
+            else:
+                changes[group], sizes[group] = run.versions.copy(), run.size
             if group.prev_kv_watchers and run.previous:
                 self.previous.setdefault(group, {}).update(run.previous)
                 sizes[group] += run.previous_size
