@@ -63,6 +63,24 @@ async def test_of_two_ranges_only_the_one_that_wants_them_gets_previous_values(n
     assert tuple(bool(watcher.waiting[0].previous) for watcher in watchers) == wishes
 
 
+async def test_ranges_with_previous_values_of_different_changes_get_their_own(node, monkeypatch):
+    """Between two scans of one round, one range stops wanting previous values and the other begins to."""
+    monkeypatch.setattr("raftkv.server.state.watch.watchers.MAX_WAITING_REPLIES", 1)
+    write(node, b"b", value=b"0")
+    watch(node, b"a", b"c")
+    watch(node, b"a", b"d")
+    watch(node, b"z")
+    leaving = watch(node, b"a", b"c", prev_kv=True)
+    write(node, b"b", value=b"1")
+    node.watches.step(1)
+    node.watches.remove(leaving)
+    joining = watch(node, b"a", b"d", prev_kv=True)
+    write(node, b"b", value=b"2")
+    write(node, b"z")  # a second waiting revision makes delivery late
+    deliver(node)
+    assert sent(WatchMessages(1 << 20), joining) == [(b"b", b"1")]
+
+
 async def test_a_filtered_reply_holds_only_the_previous_values_of_its_events(node):
     write(node, b"a", b"b", value=bytes(1000))
     watcher = watch(node, b"a", b"c", prev_kv=True, hides_puts=True)

@@ -105,12 +105,15 @@ class Round(Generic[Group]):
         found: list[list[Group]] = []
         latest: dict[tuple[int, int], list[Group]] = {}
         for group, versions in self.changes.items():
-            key = id(versions[0]), self.sizes[group]  # the size also tells whether it has previous values
-            if key not in latest or self.changes[latest[key][0]] != versions:
+            key = id(versions[0]), self.sizes[group]
+            if key not in latest or self._reply_of(latest[key][0]) != self._reply_of(group):
                 latest[key] = []
                 found.append(latest[key])
             latest[key].append(group)
         return found
+
+    def _reply_of(self, group: Group) -> tuple[list[Version], Previous | None]:
+        return self.changes[group], self.previous.get(group)
 
 
 def bursts(rounds: list[Round[Group]]) -> Iterator[list[Round[Group]]]:
