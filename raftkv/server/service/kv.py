@@ -166,11 +166,12 @@ class KvService:
         summary = validate.check_txn(request, self._max_txn_ops)
         cost = estimate_cost(request, summary, self._store.table, self._max_txn_ops)
         is_local = summary.is_read_only and summary.is_serializable
+        arrived_at = asyncio.get_running_loop().time()
         try:
             # Only large txns wait here.
             async with self._node.scheduler.admit(cost.total, is_local=is_local, of_waiter=of_waiter):
                 if cost.total > SMALL_COST and not summary.is_read_only:
-                    await let_watchers_catch_up(self._node)
+                    await let_watchers_catch_up(self._node, arrived_at)
                 check_keys(cost, self._store.table)
                 if summary.is_read_only:
                     if not is_local:
