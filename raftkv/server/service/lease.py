@@ -127,17 +127,23 @@ class LeaseService:
         """Like ``time_to_live`` without keys, for requests that have arrived together at the leader.
 
         Returns the function that answers each, which must be called before the next ``await``. If this member
-        has stepped down meanwhile, the answers are those of the next leader.
+        has stepped down meanwhile, each lease gets the next leader's answer, or its own error.
         """
         node, began = self._node, asyncio.get_running_loop().time()
         try:
             query = await node.lessor.confirm_for_queries()
         except NotLeader:
-            leases = [request.ID for request in requests]
-            forwarded = [node.forward_to_leader_with_retry(TimeToLive(lease), began) for lease in leases]
-            query = dict(zip(leases, await asyncio.gather(*forwarded), strict=True)).__getitem__
+            query = await self._forward_queries([request.ID for request in requests], began)
         header = current_header(node)
         return lambda request: LeaseTimeToLiveResponse(header, request.ID, *query(request.ID))
+
+    async def _forward_queries(self, leases: list[int], began: float) -> Callable[[int], tuple[int, int]]:
+        forward = self._node.forward_to_leader_with_retry
+        queries = {
+            lease: asyncio.create_task(forward(TimeToLive(lease), began)) for lease in dict.fromkeys(leases)
+        }
+        await asyncio.gather(*queries.values(), return_exceptions=True)
+        return lambda lease: queries[lease].result()
 
     async def leases(self, request: LeaseLeasesRequest) -> LeaseLeasesResponse:
         """List the leases that this member knows. The leader sorts them by expiry time."""

@@ -409,3 +409,17 @@ async def test_queries_go_to_the_next_leader_in_the_time_that_they_have_left(cli
     found = [client.messages(LeaseTimeToLiveResponse, number)[0] for number in numbers]
     assert [(one.TTL, one.grantedTTL) for one in found] == [(7, 99), (8, 99)]
     assert forwarded == [(TimeToLive(7), True), (TimeToLive(8), True)]
+
+
+async def test_a_query_that_fails_at_the_next_leader_fails_no_other(client: Client, node) -> None:
+    async def forward(question, began):
+        if question.lease == 8:
+            raise RequestTimedOut("the leader did not respond")
+        return [question.lease, 99]
+
+    node.forward_to_leader_with_retry = forward
+    node.hold.clear()
+    numbers = await client.call(*map(LeaseTimeToLiveRequest, (7, 8, 9, 7)))
+    await client.sync()
+    node.lessor.demote()
+    assert await client.results(numbers) == ["0", "14", "0", "0"]
