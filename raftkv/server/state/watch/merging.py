@@ -6,7 +6,7 @@ so late delivery also gives a watcher its replies of several rounds at a time: a
 """
 
 from collections.abc import Iterator
-from itertools import groupby, islice, repeat
+from itertools import repeat
 from typing import Generic, Protocol, TypeAlias, TypeVar
 
 from raftkv.server.state.mvcc.versions import KEY, VALUE, Version
@@ -18,7 +18,11 @@ The JSON of such a reply stays below 64 KiB, the longest line that many readers 
 """
 
 MAX_BURST_ROUNDS = 8
-"""Limit on the rounds of a burst. A stream wakes once for its replies, and they share socket writes."""
+"""Limit on the rounds of a burst. A stream wakes once for its replies, and they share socket writes.
+
+One stream may watch all ranges, and its queue must hold a whole burst. So a burst also ends before the
+different replies of all ranges exceed this many times ``MAX_MERGED_BYTES``.
+"""
 
 EVENT_OVERHEAD_BYTES = 256
 """Added to a reply's size for each event. A merged reply then has under 200, which are encoded at once."""
@@ -62,7 +66,7 @@ class Round(Generic[Group]):
     previous values. ``overlaps`` means that a change is in the replies of several groups.
     """
 
-    __slots__ = ("changes", "first_revision", "overlaps", "previous", "sizes")
+    __slots__ = ("_alike", "changes", "first_revision", "overlaps", "previous", "sizes")
 
     def __init__(self, first_revision: int) -> None:
         self.first_revision = first_revision
@@ -70,6 +74,7 @@ class Round(Generic[Group]):
         self.sizes: dict[Group, int] = {}
         self.previous: dict[Group, Previous] = {}
         self.overlaps = False
+        self._alike: list[list[Group]] = []
 
     def add(self, run: Run[Group]) -> None:
         """Add changes to the replies of their groups."""
@@ -99,18 +104,19 @@ class Round(Generic[Group]):
         return all(self.sizes.get(group, 0) + size <= MAX_MERGED_BYTES for group, size in added.sizes.items())
 
     def alike(self) -> list[list[Group]]:
-        """Return the groups, with those that get the same reply in one list."""
+        """Return the groups of a finished round, with those that get the same reply in one list."""
         if not self.overlaps:
             return [[group] for group in self.changes]
-        found: list[list[Group]] = []
+        if self._alike:
+            return self._alike
         latest: dict[tuple[int, int], list[Group]] = {}
         for group, versions in self.changes.items():
             key = id(versions[0]), self.sizes[group]
             if key not in latest or self._reply_of(latest[key][0]) != self._reply_of(group):
                 latest[key] = []
-                found.append(latest[key])
+                self._alike.append(latest[key])
             latest[key].append(group)
-        return found
+        return self._alike
 
     def _reply_of(self, group: Group) -> tuple[list[Version], Previous | None]:
         return self.changes[group], self.previous.get(group)
@@ -122,9 +128,19 @@ def bursts(rounds: list[Round[Group]]) -> Iterator[list[Round[Group]]]:
     All replies of a burst are delivered before the next one begins. Between two bursts, one progress
     notification can therefore cover all watches of a stream.
     """
-    for is_large, some in groupby(rounds, lambda one: max(one.sizes.values()) > MAX_MERGED_BYTES):
-        while burst := list(islice(some, 1 if is_large else MAX_BURST_ROUNDS)):
+    limit = MAX_BURST_ROUNDS * MAX_MERGED_BYTES
+    burst: list[Round[Group]] = []
+    total = 0
+    for one in rounds:
+        sizes = [one.sizes[groups[0]] for groups in one.alike()]
+        size = limit if max(sizes) > MAX_MERGED_BYTES else sum(sizes)
+        if burst and (len(burst) == MAX_BURST_ROUNDS or total + size > limit):
             yield burst
+            burst, total = [], 0
+        burst.append(one)
+        total += size
+    if burst:
+        yield burst
 
 
 def by_recipients(burst: list[Round[Group]]) -> list[tuple[list[Group], list[Round[Group]]]]:
