@@ -2,7 +2,7 @@
 
 Through compactions, snapshots, slow clients and cancellations, each watch must receive every change in its
 range exactly once, in order and in whole revisions. No progress notification may cover an event that is still
-to come.
+to come, or go back behind what the watch has been sent.
 """
 
 import asyncio
@@ -47,6 +47,10 @@ class WatchView:
         self.is_created = False
         self.is_cancelled = False
         self.claimed = 0
+
+    def claim(self, revision: int) -> None:
+        assert revision >= max(self.claimed, self.next - 1), "progress went back"
+        self.claimed = revision
 
     def wants(self, change: Change) -> bool:
         _, key, is_put = change
@@ -130,7 +134,7 @@ class Scenario:
         self.node.machine.store.compact_step(self.random.randint(1, 5))
 
     def deliver(self) -> None:
-        self.node.watches.step(self.random.randint(1, 4))
+        self.node.watches.step(self.random.choice([1, 2, 3, 4, 12]))
 
     def ask_for_progress(self) -> None:
         self.client.send(PROGRESS)
@@ -147,7 +151,7 @@ class Scenario:
         if reply.watch_id == -1:
             for seen in self.watches.values():
                 if seen.is_created and not seen.is_cancelled:
-                    seen.claimed = max(seen.claimed, reply.header.revision)
+                    seen.claim(reply.header.revision)
             return
         seen = self.watches[reply.watch_id]
         if reply.created:
@@ -156,7 +160,7 @@ class Scenario:
         elif reply.canceled:
             seen.is_cancelled = True
         elif not reply.events:
-            seen.claimed = max(seen.claimed, reply.header.revision)
+            seen.claim(reply.header.revision)
         else:
             found = [(e.kv.mod_revision, e.kv.key, e.type == EventType.PUT) for e in reply.events if e.kv]
             last = found[-1][0]
@@ -179,11 +183,12 @@ def attempt(write: Write, machine: Machine) -> None:
 @pytest.mark.parametrize(
     "seed", [*range(15), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(15, 60))]
 )
-@pytest.mark.parametrize("merges", [False, True])
+@pytest.mark.parametrize("merged_bytes", [0, 600, 30_000], ids=["prompt", "bursts", "merged"])
 async def test_every_watch_receives_every_event_exactly_once(
-    seed: int, merges: bool, monkeypatch: pytest.MonkeyPatch
+    seed: int, merged_bytes: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    if merges:
+    if merged_bytes:
+        monkeypatch.setattr("raftkv.server.state.watch.merging.MAX_MERGED_BYTES", merged_bytes)
         monkeypatch.setattr("raftkv.server.state.watch.watchers.MAX_WAITING_REPLIES", 1)
     for name, value in (("MAX_QUEUED_REPLIES", 4), ("CATCH_UP_WATCHES", 2), ("CATCH_UP_CHANGES", 3)):
         monkeypatch.setattr(watch_module, name, value)

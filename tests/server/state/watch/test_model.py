@@ -13,7 +13,7 @@ from raftkv.server.state.mvcc.bounds import bounds
 from raftkv.server.state.mvcc.versions import KEY, MOD, VERSION, Version
 from raftkv.server.state.snapshot import SnapshotLoader
 from raftkv.server.state.watch import unsynced
-from raftkv.server.state.watch.watchers import Watches
+from raftkv.server.state.watch.watchers import EventBatch, Watches
 from tests.server.state.snapshots import MEMBERS, Recorded, small_slices, some_request
 from tests.server.state.watchers import Recorder, settle
 
@@ -29,9 +29,10 @@ HIDES = [{}, {}, {}, {"hides_puts": True}, {"hides_deletes": True}]
 class Watching(Recorder):
     """A recorder that knows its expected events. ``needs`` is the oldest revision that it still lacks."""
 
-    def __init__(self, key: bytes, end: bytes, start: int, room: int, hides: dict[str, bool]) -> None:
-        super().__init__(bounds(key, end), start, room=room, **hides)
+    def __init__(self, key: bytes, end: bytes, start: int, room: int, wishes: dict[str, bool]) -> None:
+        super().__init__(bounds(key, end), start, room=room, **wishes)
         self.key, self.end, self.needs = key, end, start
+        self.progress = 0
 
     def wants(self, version: Version) -> bool:
         hidden = self.hides_puts if version[VERSION] else self.hides_deletes
@@ -100,7 +101,7 @@ class World:
             start = self.member.store.compact_revision
         key, end = self.random.choice(RANGES)
         room, hides = self.random.choice([0, 1, 2, 9]), self.random.choice(HIDES)
-        watcher = Watching(key, end, max(1, start), room, hides)
+        watcher = Watching(key, end, max(1, start), room, hides | {"prev_kv": self.random.random() < 0.5})
         self.watchers.append(watcher)
         self.watches.add(watcher)
 
@@ -142,6 +143,7 @@ class World:
                 revisions = {version[MOD] for version in changes.versions}
                 assert max(revisions) <= changes.revision
                 assert self.may_merge or revisions == {changes.revision}
+                self.check_previous(watcher, changes)
             for changes in watcher.replies:
                 is_synced_reply = changes.revision in watcher.live_revisions
                 revisions = {version[MOD] for version in changes.versions}
@@ -152,8 +154,20 @@ class World:
             if watcher.synced:
                 progress = self.watches.progress_of(watcher)
                 assert progress >= delivered
+                assert progress >= watcher.progress, "progress went back"
+                watcher.progress = progress
                 assert len(received) == sum(version[MOD] <= progress for version in expected)
                 watcher.needs = max(watcher.needs, delivered + 1)
+
+    def check_previous(self, watcher: Watching, changes: EventBatch) -> None:
+        """Check the previous values in a reply to a synced watcher."""
+        for version in changes.versions:
+            older = [one for one in self.changes if one[KEY] == version[KEY] and one[MOD] < version[MOD]]
+            expected = older[-1] if watcher.prev_kv and older and older[-1][VERSION] else None
+            found = changes.previous.get(id(version))
+            was_pinned = not self.replaced and version[MOD] > watcher.start_revision
+            may_be_gone = version[MOD] <= self.member.store.compact_revision and not was_pinned
+            assert found == expected or (found is None and may_be_gone)
 
     def end(self) -> None:
         """Let all watchers catch up, then check that they have every event and that nothing is pinned."""
@@ -177,11 +191,16 @@ def test_every_watcher_receives_its_changes_in_order(seed: int) -> None:
 
 
 @settings(max_examples=250, deadline=None)
-@given(seed=st.integers(0, 2**32), merged_bytes=st.sampled_from([600, 2000, 30_000]))
-def test_every_watcher_receives_merged_changes_in_order(seed: int, merged_bytes: int) -> None:
+@given(
+    seed=st.integers(0, 2**32),
+    merged_bytes=st.sampled_from([600, 2000, 30_000]),
+    rounds=st.sampled_from([2, 3, 8]),
+)
+def test_every_watcher_receives_merged_changes_in_order(seed: int, merged_bytes: int, rounds: int) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("raftkv.server.state.watch.unsynced.MAX_REVISIONS", 3)
         patch.setattr("raftkv.server.state.watch.watchers.MAX_WAITING_REPLIES", 1)
         patch.setattr("raftkv.server.state.watch.watchers.GROUPS_PER_COST", 1 + seed % 3)
         patch.setattr("raftkv.server.state.watch.merging.MAX_MERGED_BYTES", merged_bytes)
+        patch.setattr("raftkv.server.state.watch.merging.MAX_BURST_ROUNDS", rounds)
         World(Random(seed), may_merge=True).run(80)
