@@ -158,7 +158,7 @@ def decoder_of(cls: type[M], *, in_place: bool = False) -> Callable[[Any, int], 
 
     ``in_place`` overwrites the object's lists, so that each message reuses the memory of the item before it.
     """
-    namespace, specs = globals() | {"cls": cls}, fields_of(cls)
+    namespace, specs = globals() | {"cls": cls}, fields_of(cls)  # type: ignore[arg-type]  # it is hashable
     declared, camel_cased = [], []  # members write the declared names, so those are compared first
     for spec in specs:
         link(namespace, f"convert_{spec.name}", partial(_converter, spec=spec, in_place=in_place), cls)
