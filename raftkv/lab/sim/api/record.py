@@ -130,7 +130,7 @@ class ApiRecord:
         """Return a member's own clock when it first applied an entry, or infinity if it never did."""
         return self._applied_at.get((member, index), inf)
 
-    async def _write_dump(self, write_all: Callable[..., Any], blocks: Any, write: Any, ratio: float) -> None:
+    async def _write_dump(self, write_all: Callable[..., Any], blocks: Any, write: Any, *pace: Any) -> None:
         """Write a snapshot with ``write_all``, and delay its first blocks until ``slow_until``."""
         numbers = count()
 
@@ -139,7 +139,7 @@ class ApiRecord:
                 await asyncio.sleep(SLOW_SLICE_SECONDS)
             await write(block)
 
-        await write_all(blocks, write_slowly, ratio)
+        await write_all(blocks, write_slowly, *pace)
 
     async def _next_slice(self, wait: Callable[[Lane], Awaitable[None]], lane: Lane = Lane.LONG) -> None:
         if self.now < self.slow_until:
