@@ -73,8 +73,9 @@ function stepPanel(trace, cursor, go) {
     const { current, following } = cursor;
     const step = steps[current];
     const failed = current === failure?.step;
-    const time = isTimed(trace) ? `, ${seconds(step.t)}` : "";
-    at("where").textContent = `Step ${current + 1} of ${steps.length}${time}`;
+    const count = `${current + 1} of ${steps.length}`;
+    // On a script's page, the caption and the axis call its chapters steps.
+    at("where").textContent = isTimed(trace) ? `Step ${count}, ${seconds(step.t)}` : `Event ${count}`;
     at("what").textContent =
       memberPrefix(lanes, step) +
       step.text +

@@ -82,7 +82,7 @@ function logTable({ lanes, steps, entries }, cursor) {
 
   at("log-legend").textContent =
     "Number and colour: term. Frame: solid = committed here, dashed = not. " +
-    "\u2713 applied, ~ not on disk yet, S the snapshot ends here, \u2260 logs differ at this index, bright frame: new in this step.";
+    "\u2713 applied, ~ not on disk yet, S the snapshot ends here, \u2260 logs differ at this index, bright frame: just added.";
   const writeLogsIfNew = onlyIfNew(writeLogs);
   return (states) => {
     const shown = states.map(({ log, sees, revision, elapsed, timeout, ...values }) => values);

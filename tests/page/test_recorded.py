@@ -163,6 +163,7 @@ def test_a_run_of_bare_cores_counts_steps_and_shows_no_seconds(show):
         page.keyboard.press(key)
     expect(page.locator("#carried")).to_contain_text("\u2192")
     expect(page.locator("#picture .tick").last).to_have_text("step 3")
+    expect(page.locator("#where")).to_have_text(re.compile(r"^Event \d+ of \d+$"))
     texts = page.locator("#picture, #where, #carried, #around").all_text_contents()
     assert not re.search(r"\d\.\d{3}|\d s\b", " ".join(texts))
 
