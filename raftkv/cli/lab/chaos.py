@@ -331,7 +331,7 @@ def figures_text(record: Record) -> str:
     if messages := record.facts.get("messages"):
         parts.append(f"{messages['per_operation']} messages per operation")
     elif speaks_etcd(record.facts):
-        parts.append(f"{figures['leader_changes']} leader changes")
+        parts.append(counted(figures["leader_changes"], "leader change"))
     return ", ".join(parts)
 
 

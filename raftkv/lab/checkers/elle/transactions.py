@@ -37,16 +37,10 @@ class TransactionAnomaly(Anomaly):
     def converted(self, convert: Callable[[Operation], Operation]) -> Anomaly:
         """See ``Anomaly``. The text lists the new forms, under the processes that its sentences name."""
         named = [convert(one)._replace(process=one.process) for one in self.listed]
-        text = anomaly(self.name, self.sentences, list(map(_rounded, named)), self.cited).text
+        text = anomaly(self.name, self.sentences, named, self.cited).text
         found = type(self)(self.name, text, tuple(map(convert, self.operations)))
         vars(found).update(vars(self), listed=named)
         return found
-
-
-def _rounded(operation: Operation) -> Operation:
-    """Round an operation's times to microseconds."""
-    end = None if operation.returned is None else round(operation.returned, 6)
-    return operation._replace(call=round(operation.call, 6), returned=end)
 
 
 class Read(NamedTuple):
@@ -301,10 +295,10 @@ def describe_transaction(operation: Operation, cited: Cited) -> str:
     answered = operation.outcome is Outcome.OK
     steps: Any = operation.output if answered else requested_steps(operation)
     words = describe_steps(steps, cited, answered=answered)
-    end = f"answered at {operation.returned}" if answered else "never answered"
+    end = f"answered at {round(returned(operation), 6)}" if answered else "never answered"
     if operation.outcome is Outcome.FAIL:
         end = "failed"
-    return f"process {operation.process}: {words}; called at {operation.call}, {end}"
+    return f"process {operation.process}: {words}; called at {round(operation.call, 6)}, {end}"
 
 
 def describe_steps(steps: Iterable[Step], cited: Cited, *, answered: bool) -> str:

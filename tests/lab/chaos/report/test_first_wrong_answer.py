@@ -17,6 +17,7 @@ from raftkv.lab.chaos.report.run_dir import write_run_directory
 from raftkv.lab.chaos.report.story import story
 from raftkv.lab.checkers import MvccKv, write_history
 from raftkv.lab.checkers import check as check_history
+from raftkv.lab.checkers.elle.transactions import describe_transaction
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
 from raftkv.lab.workloads.port import Finding
@@ -528,6 +529,12 @@ def test_the_first_anomaly_is_among_the_kinds_although_a_graver_one_hides_it(che
     names = [one["name"] for one in found["anomalies"]]
     assert names[0] == "G-single-realtime" and sorted(names) == found["anomaly_types"]
     assert all(name in found["reason"] for name in names)
+
+
+def test_the_times_of_a_transaction_are_shown_to_the_microsecond():
+    steps = (("append", "x", 1),)
+    text = describe_transaction(Operation(1, 2.067628150998644, 2.080348913998023, steps, steps), {})
+    assert text.endswith("called at 2.067628, answered at 2.080349")
 
 
 def test_a_read_of_a_later_write_is_wrong_only_at_a_level_that_forbids_it(check):
