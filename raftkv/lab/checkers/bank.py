@@ -1,10 +1,22 @@
 """Bank checker: every read of all accounts must show the same total, because transfers only move money."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict, one_of_each
+
+
+class WrongRead(Anomaly):
+    """An anomaly of one read. ``problem`` is what it saw, such as "saw a total of 7 instead of 10"."""
+
+    problem = ""
+
+    def converted(self, convert: Callable[[Operation], Operation]) -> Anomaly:
+        """See ``Anomaly``."""
+        found = super().converted(convert)
+        vars(found).update(vars(self))
+        return found
 
 
 def check_bank(
@@ -38,15 +50,8 @@ def check_bank(
             anomalies += _below_zero(read, balances)
         found = _sum_of(balances)
         if found != total:
-            text = f"{_read(read)} saw a total of {found} instead of {total}"
-            anomalies.append(Anomaly("wrong-total", text, (read,)))
+            anomalies.append(_wrong("wrong-total", read, f"saw a total of {found} instead of {total}"))
     return one_of_each(anomalies, steps=sum(len(_balances(read)) for read in reads))
-
-
-def problem_of(anomaly: Anomaly) -> str:
-    """Return what the read of a bank's anomaly saw, such as "saw a total of 7 instead of 10"."""
-    [read] = anomaly.operations
-    return anomaly.text.partition(_read(read))[2].strip()
 
 
 def _transferred_between(history: Sequence[Operation]) -> set[str]:
@@ -68,22 +73,24 @@ def _balances(read: Operation) -> dict[str, int | None]:
     return dict(output or ())
 
 
-def _read(read: Operation) -> str:
-    return f"the read of process {read.process}, called at {read.call} and answered at {read.returned},"
+def _wrong(name: str, read: Operation, problem: str) -> WrongRead:
+    times = f"called at {read.call} and answered at {read.returned}"
+    found = WrongRead(name, f"the read of process {read.process}, {times}, {problem}", (read,))
+    found.problem = problem
+    return found
 
 
 def _other_accounts(read: Operation, balances: dict[str, int | None], names: set[str]) -> Iterator[Anomaly]:
     """Yield the accounts that a read saw although they do not exist, and those that it missed."""
     for account in balances:
         if account not in names:
-            text = f"{_read(read)} saw account {account}, which does not exist"
-            yield Anomaly("unexpected-key", text, (read,))
+            yield _wrong("unexpected-key", read, f"saw account {account}, which does not exist")
     for account in sorted(names):
         if balances.get(account) is None:
-            yield Anomaly("nil-balance", f"{_read(read)} saw no balance of account {account}", (read,))
+            yield _wrong("nil-balance", read, f"saw no balance of account {account}")
 
 
 def _below_zero(read: Operation, balances: dict[str, int | None]) -> Iterator[Anomaly]:
     for account, balance in balances.items():
         if balance is not None and balance < 0:
-            yield Anomaly("negative-value", f"{_read(read)} saw {balance} in account {account}", (read,))
+            yield _wrong("negative-value", read, f"saw {balance} in account {account}")

@@ -12,7 +12,6 @@ import { isSaved, isStarted, workOn } from "./work.js";
 const MAX_MEMBERS = 9;
 const OWN_CODE = "own"; // in a link, in place of the core, when the run was on the sender's code
 const OLD_CODE = "old"; // in the list of cores, while the run is on an answer that has been edited since
-const FAILURE = "The playground cannot continue";
 
 export function playView({ cores, exercises, invariants, scenarios }) {
   let script = [];
@@ -50,14 +49,14 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   // Run a task at its turn. Resolves to whether it has succeeded.
   // A failure leaves the earlier run in place, so its notice ends when the reader goes on with that run.
   async function enqueue(task) {
-    if (film.frame && at("notice-text").textContent.startsWith(FAILURE)) notify("");
+    if (film.frame && at("notice").dataset.kind === "playground failure") notify("");
     at("play-cluster").setAttribute("aria-busy", ++waiting > 0);
     try {
       await inTurn(task);
       return true;
     } catch (error) {
       isRunning = false;
-      if (isOpen) notify(`${FAILURE}: ${error.message}`);
+      if (isOpen) notify(`The playground cannot continue: ${error.message}`, "playground failure");
       return false;
     } finally {
       at("play-cluster").setAttribute("aria-busy", --waiting > 0);

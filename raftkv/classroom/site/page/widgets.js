@@ -2,7 +2,8 @@
 
 const DOUBLE_CLICK_PIXELS = 16; // two quick taps that are further apart are meant for two buttons
 
-export function notify(text) {
+export function notify(text, kind = "") {
+  at("notice").dataset.kind = kind;
   at("notice").hidden = !text;
   at("notice-text").textContent = text;
 }

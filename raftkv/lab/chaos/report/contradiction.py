@@ -10,7 +10,7 @@ from itertools import pairwise, takewhile
 from typing import NamedTuple
 
 from raftkv.lab.chaos.report.requests import key_name
-from raftkv.lab.checkers.bank import problem_of
+from raftkv.lab.checkers.bank import WrongRead
 from raftkv.lab.checkers.elle.explanations import CycleAnomaly
 from raftkv.lab.checkers.elle.transactions import Cited, TransactionAnomaly, requested_steps
 from raftkv.lab.checkers.formats.records import BANK, COUNTER, SET, Records
@@ -170,7 +170,7 @@ def _of_bank(wrong: Operation, history: Sequence[Operation], anomalies: Sequence
     # An indeterminate transfer may take effect at any time, but a recent one is far likelier to.
     recent = [one for one in transfers if _is_ok(one) or not last_read or one.call > last_read[0].call]
     possible = [one for one in recent if one.outcome is not Outcome.FAIL] or recent
-    problems = " and ".join(map(problem_of, anomalies))
+    problems = " and ".join(one.problem for one in anomalies if isinstance(one, WrongRead))
     return Contradiction([*last_read, *possible[-MAX_WRITES:]], f"; it {problems}")
 
 
