@@ -51,7 +51,7 @@ class Explained:
         for line in anomaly.text.splitlines():
             if match := re.fullmatch(rf"{T} is process (\d+): .*; called at ([^,]+), .*", line):
                 [self.listed[match[1]]] = (
-                    one for one in history if (str(one.process), str(one.call)) == match.group(2, 3)
+                    one for one in history if (str(one.process), str(round(one.call, 6))) == match.group(2, 3)
                 )
             else:
                 self.lines.append(line)
