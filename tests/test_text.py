@@ -13,7 +13,7 @@ from raftkv.raft.messages import RequestVoteReply
 from raftkv.schema.kv import KeyValue
 from raftkv.text import files
 from raftkv.text.durations import parse_duration, whole_duration
-from raftkv.text.files import LineReader, TextError, decode, decode_python
+from raftkv.text.files import LineReader, TextError, decode, encoding_of_names
 from raftkv.text.values import plain
 
 LINES = ["name;city", "", "Zoë;Köln €", "last"]
@@ -61,7 +61,7 @@ def test_big_endian_boms(encoding):
 
 def test_concatenated_files_have_a_bom_each():
     data = "Zoë\n".encode("utf-8-sig") * 2
-    assert (decode(data), decode_python(data), streamed(data)) == ("Zoë\nZoë\n", "Zoë\nZoë\n", ["Zoë", "Zoë"])
+    assert (decode(data), streamed(data)) == ("Zoë\nZoë\n", ["Zoë", "Zoë"])
 
 
 @pytest.mark.parametrize(
@@ -113,13 +113,22 @@ def test_a_stream_in_a_code_page_is_refused_with_its_line():
 )
 def test_python_is_read_in_its_declared_encoding_if_the_bytes_fit_it(declared, actual, letter):
     text = f"# -*- coding: {declared} -*-\nx = '{letter}'\n"
-    assert decode_python(text.encode(actual)) == text
+    assert decode(text.encode(actual)) == text
 
 
-def test_python_in_utf_8_is_read_without_chardet(monkeypatch):
-    """The course's site fetches chardet only for a file that needs it."""
-    monkeypatch.setitem(sys.modules, "chardet.registry", None)
-    assert decode_python("x = 'ü'\r\n".encode("utf-8-sig")) == "x = 'ü'\n"
+@pytest.mark.parametrize("first_line", ["", "#!/usr/bin/env python3\r\n"])
+@pytest.mark.parametrize(("declared", "word"), [("latin-1", "ü"), ("gbk", "张"), ("cp1251", "ж")])
+def test_a_declared_encoding_is_no_guess(first_line, declared, word):
+    warnings = []
+    data = f"{first_line}# vim: set fileencoding={declared} :\r\nx = '{word}'\r\n".encode(declared)
+    assert decode(data, "a.py", warnings.append).endswith(f"x = '{word}'\n")
+    assert not warnings
+
+
+@pytest.mark.parametrize("name", ["Müller", "é", "张伟", "Иван", "BMW", "GIF89a"])
+@pytest.mark.parametrize("code_page", ["cp437", "cp1252"])
+def test_a_name_in_utf_8_is_never_taken_for_a_code_page(name, code_page):
+    assert encoding_of_names(name.encode(), code_page) in ("utf-8", None)
 
 
 def test_only_cr_and_lf_end_a_line():
@@ -156,12 +165,11 @@ def test_other_data_is_not_decoded(data, kind):
         decode(data)
 
 
-@pytest.mark.parametrize("read", [decode, decode_python])
-def test_rich_text_and_lines_appended_in_utf_16_are_refused(read):
+def test_rich_text_and_lines_appended_in_utf_16_are_refused():
     with pytest.raises(TextError, match="rich text"):
-        read(rb"{\rtf1\ansi x = 1}")
+        decode(rb"{\rtf1\ansi x = 1}")
     with pytest.raises(TextError, match="line 101: this is binary data"):
-        read(b"anna,1\n" * 100 + "bert,2\n".encode("utf-16-le"))
+        decode(b"anna,1\n" * 100 + "bert,2\n".encode("utf-16-le"))
 
 
 def test_a_line_is_returned_before_the_next_one_arrives(monkeypatch):

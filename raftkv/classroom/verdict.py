@@ -34,7 +34,7 @@ def check_source(
     with TemporaryDirectory() as directory, no_breakpoint():
         path = Path(directory, f"{lesson.name}.py").resolve()
         path.write_text(source, encoding="utf-8", errors="replace")
-        answer, warnings = load_with_warnings(path)
+        answer, warnings = load_with_warnings(path, source)
         card = answer if isinstance(answer, Card) else lesson.exercise.check(answer, effort)
         if card is not None and card.steps and not isinstance(answer, Card):
             card = with_logs(lesson, answer, card)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import raftkv
 from raftkv.errors import ConfigError
-from raftkv.text.files import decode_python
+from raftkv.text.files import decode
 
 if TYPE_CHECKING:
     from raftkv.lab.checkers.linearizability.custom import CustomModel
@@ -75,7 +75,7 @@ def import_beside(path: Path) -> None:
 def _run_file(path: Path) -> ModuleType:
     """Run a Python file as a module."""
     import_beside(path)
-    source = decode_python(path.read_bytes(), path.name)
+    source = decode(path.read_bytes(), path.name)
     module = ModuleType(path.stem)
     module.__file__ = str(path)
     sys.modules.setdefault(path.stem, module)  # dataclasses look up string annotations there

@@ -9,10 +9,12 @@ import json
 import locale
 import re
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import cache
-from io import BytesIO
-from typing import IO, Any
+from typing import IO, TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from chardet import DetectionDict
 
 UNICODE = (
     *("ascii", "utf-8", "utf-8-sig"),
@@ -29,6 +31,12 @@ CR_PROBE_BYTES = 1024 * 1024
 
 _UNQUOTED_CR = rb'(?>[^"\r]++|"(?>[^"\\]++|\\.)*+")*+\r'
 """Matches text up to its first CR that is not inside a quoted string."""
+
+_DECLARATION = rb"\A(?:.*\n)??[ \t]*#.*?coding[:=][ \t]*([-\w.]+)"
+"""Matches the comment in which a Python file declares its encoding (PEP 263)."""
+
+_DECLARED_TYPE = "text/x-python"
+"""The type that chardet reports if it has followed that comment."""
 
 _BOM = "\ufeff"
 
@@ -52,23 +60,27 @@ def _warn_once(text: str) -> None:
     logging.getLogger(__name__).warning("raftkv: %s", text)
 
 
-def decode(data: bytes, name: str = "", warn: Callable[[str], None] = _warn_once) -> str:
-    """Return the text of a file, without its BOM and with LF line ends. Raises TextError.
+def _detect(data: bytes, candidates: Iterable[str]) -> "DetectionDict":
+    """Choose among some encodings and this system's code page. A name that is no encoding is ignored.
 
-    Besides Unicode, it may be in Windows-1252 or in this system's code page. Since a code page is only a
-    guess, a file that has a ``name`` then gets a warning.
+    Among all the code pages that it knows, chardet often picks a wrong one for a short text.
     """
     import chardet.registry  # slow to import, and most commands read no file
 
-    # Among all the code pages that it knows, chardet often picks a wrong one for a short text.
-    own_code_page = chardet.registry.lookup_encoding(locale.getencoding()) or "cp1252"
-    found = chardet.detect(
-        data,
-        include_encodings={*UNICODE, "cp1252", own_code_page},
-        max_bytes=len(data) + 1,
-        no_match_encoding=None,
-        compat_names=False,
+    known = filter(None, map(chardet.registry.lookup_encoding, (*candidates, locale.getencoding())))
+    return chardet.detect(
+        data, include_encodings={*known}, max_bytes=len(data) + 1, no_match_encoding=None, compat_names=False
     )
+
+
+def decode(data: bytes, name: str = "", warn: Callable[[str], None] = _warn_once) -> str:
+    """Return the text of a file, without its BOM and with LF line ends. Raises TextError.
+
+    Besides Unicode, it may be in an encoding that it declares, in Windows-1252 or in this system's code page.
+    Since the last two are only a guess, a file that has a ``name`` then gets a warning.
+    """
+    declared = [one.decode() for one in re.findall(_DECLARATION, data[:CHUNK_BYTES])]
+    found = _detect(data, (*UNICODE, *declared, "cp1252"))
     if (encoding := found["encoding"]) is None:
         raise TextError(0, f"not plain text in a known encoding ({found['mime_type']}); save it as UTF-8")
     try:
@@ -76,25 +88,16 @@ def decode(data: bytes, name: str = "", warn: Callable[[str], None] = _warn_once
         text = _plain(data.removeprefix(codecs.BOM_UTF8).decode(encoding))
     except UnicodeDecodeError as error:
         raise _damaged(error, 0) from None
-    if name and encoding not in UNICODE:
+    if name and encoding not in UNICODE and found["mime_type"] != _DECLARED_TYPE:
         shown = name if name.isprintable() else ascii(name)
         code_page = encoding.replace("cp125", "Windows-125")
         warn(f"{shown} is not Unicode, and was read as {code_page}; if letters are wrong, save it as UTF-8")
     return text
 
 
-def decode_python(data: bytes, name: str = "") -> str:
-    """Return the text of a Python file. Raises TextError.
-
-    A file that Python accepts is read as Python reads it, also in an encoding that it declares (PEP 263).
-    """
-    import tokenize
-
-    try:
-        encoding, _ = tokenize.detect_encoding(BytesIO(data).readline)
-        return _plain(data.decode(encoding))
-    except (SyntaxError, ValueError, LookupError):
-        return decode(data, name)
+def encoding_of_names(names: bytes, code_page: str) -> str | None:
+    """Return the encoding of files' names, or None if none fits. ``code_page`` is the usual legacy one."""
+    return _detect(names, ("utf-8", code_page))["encoding"]
 
 
 def _plain(text: str) -> str:

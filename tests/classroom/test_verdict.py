@@ -2,12 +2,13 @@
 
 import ast
 import json
+import sys
 
 import pytest
 
 from raftkv.classroom.answer import load
 from raftkv.classroom.card import Card, CardStep, Line, parts_of, text
-from raftkv.classroom.claims import PROGRESS
+from raftkv.classroom.claims import LOADS, PROGRESS
 from raftkv.classroom.drawing import with_logs
 from raftkv.classroom.exercise import Effort, lessons
 from raftkv.classroom.grading.formats import FORMATS
@@ -175,3 +176,11 @@ def test_a_report_ends_with_the_smallest_case_and_the_whole_one_has_the_run_and_
 def test_no_irrelevant_or_missing_entry_is_marked(name):
     logs = full_report(name).logs
     assert logs and "[" not in "".join(logs)
+
+
+@pytest.mark.parametrize("number", [0, 2, 13])
+def test_text_from_an_editor_is_not_decoded_again(number, monkeypatch):
+    """The course's site fetches chardet only for an upload."""
+    source = "# coding: koi8-r\nassert len('ж') == 1\n" + lessons()[number].stub.read_text(encoding="utf-8")
+    monkeypatch.setitem(sys.modules, "chardet.registry", None)
+    assert check_source(number, source)["property"] not in ("", LOADS.name)

@@ -17,7 +17,7 @@ from zipfile import ZIP_DEFLATED, ZIP_STORED, BadZipFile, ZipFile, ZipInfo, is_z
 
 from raftkv.classroom.exercise import lessons
 from raftkv.errors import ConfigError
-from raftkv.text.files import decode_python
+from raftkv.text.files import decode, encoding_of_names
 
 MAX_CHARACTERS = 100_000
 """A longer answer is not graded. A whole core has half as many."""
@@ -38,6 +38,9 @@ IGNORED = ("__MACOSX", "__pycache__", "site-packages", "node_modules")
 
 UTF8_NAME = 0x800
 """Flag of a zip member. Many programs write UTF-8 without it."""
+
+ZIP_CODE_PAGE = "cp437"
+"""The encoding in which zipfile reads a name without that flag."""
 
 ZIP_ERRORS = (BadZipFile, zlib.error, EOFError, RuntimeError, ValueError, OSError)
 
@@ -126,8 +129,9 @@ def _is_zip(name: str) -> bool:
 
 
 def _printable(name: str) -> str:
-    """Return a file's name with an escape for each byte that is not UTF-8, so that reports can hold it."""
-    return os.fsencode(name).decode(errors="backslashreplace")
+    """Return a file's name as text that reports can hold, also if it is not in the file system's encoding."""
+    data = os.fsencode(name)
+    return data.decode(encoding_of_names(data, "cp1252") or "utf-8", "backslashreplace")
 
 
 def _directory(root: Path, above: Parts) -> Iterator[Upload]:
@@ -172,7 +176,7 @@ def _file(parts: Parts, open_file: Callable[[], IO[bytes]]) -> Upload:
     if len(data) > MAX_BYTES:
         return upload._replace(problem=TOO_LONG)
     try:
-        source = decode_python(data, upload.path)
+        source = decode(data, upload.path)
     except ValueError as error:
         return upload._replace(problem=str(error))
     if len(source) > MAX_CHARACTERS:
@@ -191,7 +195,7 @@ def _archive(file: Path | BytesIO, above: Parts) -> list[Upload]:
     uploads = [Upload(above, is_directory=True)] if above else []
     size = 0
     try:
-        with ZipFile(file) as archive:
+        with ZipFile(file, metadata_encoding=_encoding_of_members(file)) as archive:
             for member in archive.infolist():
                 found = _member(archive, member, above, is_inner=is_inner)
                 uploads += found
@@ -205,12 +209,16 @@ def _archive(file: Path | BytesIO, above: Parts) -> list[Upload]:
     return uploads
 
 
+def _encoding_of_members(file: Path | BytesIO) -> str | None:
+    """Return the encoding of those names in an archive that are not marked as UTF-8."""
+    with ZipFile(file) as archive:
+        names = [one.orig_filename for one in archive.infolist() if not one.flag_bits & UTF8_NAME]
+    return encoding_of_names("\n".join(names).encode(ZIP_CODE_PAGE), ZIP_CODE_PAGE)
+
+
 def _member(archive: ZipFile, member: ZipInfo, above: Parts, *, is_inner: bool) -> list[Upload]:
     """Return the upload for a member of an archive: none if it is ignored, and many for a nested archive."""
     name = member.filename
-    if not member.flag_bits & UTF8_NAME:
-        with suppress(UnicodeError):
-            name = name.encode("cp437").decode()  # undo zipfile's decoding, and try UTF-8
     names = [part for part in re.split(r"[/\\]", name) if part not in ("", ".", "..")]
     parts = (*above, *names)
     if any(len(part) > MAX_NAME for part in names):

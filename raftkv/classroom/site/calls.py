@@ -162,7 +162,7 @@ def _playground(core: CoreChoice, first: str) -> "Playground":
     rules = core_check(lesson)
     assert rules is not None, "the page offers only exercises on the core"
     path.write_text(core["source"], encoding="utf-8")
-    answer = load(path)  # each of these two steps returns a Card if it fails
+    answer = load(path, core["source"])  # each of these two steps returns a Card if it fails
     code = answer if isinstance(answer, Card) else rules.code_of(answer)
     if isinstance(code, Card):
         raise ConfigError(f"your code cannot run ({code.place}): {code.detail}")
@@ -186,7 +186,7 @@ CALLS: dict[str, Callable[..., Any]] = {
 def call(name: str, arguments: str) -> str:
     """Call a function. Return its ``result``, or the ``error`` to show for bad input.
 
-    Only some files need chardet, which is large. A call that lacks it asks the page to ``install`` it.
+    Only uploads need chardet, which is large. A call that lacks it asks the page to ``install`` it.
     """
     try:
         return json.dumps({"result": CALLS[name](*json.loads(arguments))})

@@ -51,7 +51,7 @@ def runtime_files(pyodide: Mapping[str, bytes], lessons: Sequence[Lesson], cache
 
 
 def chardet_archive() -> bytes:
-    """Return chardet's pure-Python part and its models, which the page fetches when a file needs them."""
+    """Return chardet's pure-Python part and its models, which the page fetches for an upload."""
     root = Path(chardet.__file__).parent
     files = (file for file in root.rglob("*") if file.suffix in (".py", ".bin"))
     return _archive({file.relative_to(root.parent).as_posix(): file.read_bytes() for file in files})

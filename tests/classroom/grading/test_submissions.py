@@ -277,15 +277,19 @@ def test_a_zip_member_that_is_both_file_and_directory_is_reported(tmp_path):
     assert answers == {"anna": "A"} and f"{VOTE} is not graded" in warnings
 
 
-def test_directories_whose_names_are_not_utf_8_stay_apart(tmp_path):
+def test_directories_may_have_names_in_a_code_page(tmp_path):
     names = [os.fsdecode(name.encode("cp1252")) for name in ("Müller", "Möller")]
     answers, _ = matched(tmp_path, {f"{names[0]}/{VOTE}": "A", f"{names[1]}/{VOTE}": "B"})
-    assert answers == {r"M\xfcller": "A", r"M\xf6ller": "B"}
+    assert answers == {"Müller": "A", "Möller": "B"}
 
 
-def test_zip_names_in_utf8_without_the_flag_are_decoded(tmp_path):
+@pytest.mark.parametrize("encoding", ["utf-8", "cp437"])
+def test_zip_names_without_the_flag_for_utf_8_are_decoded(encoding, tmp_path):
     source, roster = write(tmp_path, {}, PLAIN, packed=True)
-    source.write_bytes(zipped({f"Anna MXXller/{VOTE}": "A"}).replace(b"XX", "ü".encode()))
+    letter = "ü".encode(encoding)
+    placeholder = "Anna M" + "X" * len(letter)
+    archive = zipped({f"{placeholder}ller/{VOTE}": "A"})
+    source.write_bytes(archive.replace(placeholder.encode(), b"Anna M" + letter))
     assert read_class(source, roster).students[0].answers[2].source == "A"
 
 

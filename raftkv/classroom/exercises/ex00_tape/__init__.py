@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from raftkv.classroom.answer import Answer, read_source
+from raftkv.classroom.answer import Answer, loaded_source
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import WRITTEN, Claim
 from raftkv.classroom.exercise import Effort, Exercise, Submission
@@ -125,7 +125,7 @@ def names_in(answer: str) -> list[str]:
 
 def check(answer: Answer, effort: Effort) -> Card | None:
     """Return a report for the first wrong answer, or None."""
-    return _first_wrong(Witness(answer), answer.path.name, read_source(answer.path))
+    return _first_wrong(Witness(answer), answer.path.name, loaded_source(answer.path))
 
 
 def examine(submission: Submission) -> Found | None:

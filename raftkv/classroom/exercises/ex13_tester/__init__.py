@@ -5,7 +5,7 @@ from contextlib import redirect_stdout
 from io import StringIO
 from types import FunctionType
 
-from raftkv.classroom.answer import Answer, read_source
+from raftkv.classroom.answer import Answer, loaded_source
 from raftkv.classroom.card import Card
 from raftkv.classroom.claims import WRITTEN
 from raftkv.classroom.exercise import Effort, Exercise, Submission
@@ -31,7 +31,7 @@ def check(answer: Answer, effort: Effort) -> Card | None:
 
     path = answer.path
     rules, text = rules_in(answer), getattr(answer.module, "SCENARIOS", "")
-    scenarios = scenarios_in(path.name, read_source(path), text)
+    scenarios = scenarios_in(path.name, loaded_source(path), text)
     if not rules or not scenarios:
         return Card(WRITTEN, "the file needs at least one @rule and one scenario in SCENARIOS.", path.name)
     with redirect_stdout(StringIO()):

@@ -25,7 +25,7 @@ from raftkv.lab.cores.loader import core_named
 from raftkv.lab.sim.search.campaign import Job, WorkerRefused
 from raftkv.lab.user_classes import LIBRARIES, import_beside
 from raftkv.platform.console import pip_install
-from raftkv.text.files import decode_python
+from raftkv.text.files import decode
 
 DASK_CONNECT_SECONDS = 10
 """Timeout for connecting to a Dask scheduler."""
@@ -168,7 +168,7 @@ def _top_level(module: str) -> str:
 def _imports(data: bytes, package: str) -> Iterator[str]:
     """Yield every name that may be a module which a file imports, also inside its functions."""
     with suppress(SyntaxError):  # the worker reports it, if the file is ever imported
-        for node in ast.walk(ast.parse(decode_python(data))):
+        for node in ast.walk(ast.parse(decode(data))):
             if isinstance(node, ast.Import):
                 yield from (alias.name for alias in node.names)
             elif isinstance(node, ast.ImportFrom):
