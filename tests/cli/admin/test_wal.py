@@ -8,19 +8,27 @@ from typing import Any
 
 import pytest
 
-from raftkv.cli.admin.wal import describe_entry
 from raftkv.cli.exits import Exit
 from raftkv.cli.parser import build_parser
 from raftkv.errors import ConfigError, StorageCorrupt
 from raftkv.raft import Configuration, Entry, EntryKind, HardState, Snapshot, bootstrap_entry
 from raftkv.raft.ready import Write
-from raftkv.schema.kv import CompactionRequest, DeleteRangeRequest, PutRequest, TxnRequest
+from raftkv.schema.auth import AuthUserAddRequest, AuthUserChangePasswordRequest
+from raftkv.schema.kv import (
+    CompactionRequest,
+    Compare,
+    CompareTarget,
+    DeleteRangeRequest,
+    PutRequest,
+    RequestOp,
+    TxnRequest,
+)
 from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
 from raftkv.server.state.commands import (
     CheckpointLeases,
-    CommandRequest,
     ExpireLease,
+    GrantToken,
     PublishMember,
     RequestId,
     encode_command,
@@ -281,6 +289,55 @@ async def test_wal_in_use_can_be_read_with_a_notice(member: Path, capsys: pytest
         (AlarmRequest(AlarmAction.DEACTIVATE, 0, 9), "deactivate alarm 9 of member 0"),
     ],
 )
-def test_command_is_described_in_one_line(request_: CommandRequest, text: str) -> None:
-    entry = Entry(1, 2, EntryKind.COMMAND, encode_command(RequestId(1, 1, 1), request_))
-    assert describe_entry(entry) == ("command", text)
+def test_command_is_described_in_one_line(request_, text, tmp_path, capsys):
+    assert dumped(tmp_path, capsys, encode_command(RequestId(1, 1, 1), request_)) == text
+
+
+SECRET = "hunter2"
+
+
+def secret_txn():
+    compare = Compare(key=b"k", target=CompareTarget.VALUE, value=SECRET.encode())
+    put = RequestOp(request_put=PutRequest(b"k", SECRET.encode()))
+    return TxnRequest([compare], [put], [RequestOp(request_txn=TxnRequest([], [put]))])
+
+
+@pytest.mark.parametrize(
+    "request_",
+    [
+        PutRequest(b"k", SECRET.encode()),
+        secret_txn(),
+        AuthUserAddRequest(name="ann", password=SECRET, hashedPassword=SECRET),
+        AuthUserChangePasswordRequest(name="ann", password=SECRET, hashedPassword=SECRET),
+        GrantToken("ann", SECRET),
+    ],
+)
+def test_dump_shows_no_value_and_no_secret(request_, tmp_path, capsys):
+    assert SECRET not in dumped(tmp_path, capsys, encode_command(RequestId(1, 1, 1), request_))
+
+
+def test_dump_escapes_the_control_characters_of_a_key(tmp_path, capsys):
+    data = encode_command(RequestId(1, 1, 1), PutRequest(b"a\x1b[2J\n\xffz"))
+    line = dumped(tmp_path, capsys, data)
+    assert line.isprintable()
+    assert "\\xffz" in line
+
+
+def test_dump_says_why_it_cannot_decode_a_command(tmp_path, capsys):
+    assert "a command of format 9" in dumped(tmp_path, capsys, b"\x91\x09")
+
+
+def dumped(directory, capsys, data):
+    """Return what ``wal dump`` prints about a command with this data."""
+
+    async def create():
+        disk = FileDisk()
+        entries = [bootstrap_entry((0xA1,), b""), Entry(1, 2, EntryKind.COMMAND, data)]
+        path = str(directory / "member" / "wal")
+        wal, _ = await Wal.create(disk, path, Metadata(1, 0xA1, "n1"), HardState(1, 0, 1), entries)
+        await wal.close()
+        await disk.close()
+
+    asyncio.run(create())
+    assert run("dump", directory) == Exit.OK
+    return capsys.readouterr().out.split("2 (term 1) command: ")[1].partition("\n")[0]
