@@ -1,21 +1,22 @@
-"""Progress indicators that overwrite one terminal line. They print nothing to a file or pipe."""
+"""Progress indicators that overwrite one terminal line. They print nothing to a file or pipe.
 
-import os
+rich draws them. It is slow to import, so that happens only when there is a terminal to draw on.
+"""
+
 import sys
-import threading
 import time
-from contextlib import suppress
+from collections.abc import Callable
 from math import ceil
-from types import TracebackType
-from typing import Self, TextIO
+from typing import TYPE_CHECKING, Self, TextIO
 
 from raftkv.cli.output import format_duration
 from raftkv.platform import signals
 
+if TYPE_CHECKING:
+    from rich.live import Live
+
 BAR_COLUMNS = 20
 REDRAW_SECONDS = 0.1
-TICK_SECONDS = 0.5
-"""Seconds between two redraws of a bar whose work reports nothing."""
 
 
 class Progress:
@@ -28,61 +29,41 @@ class Progress:
     def __init__(
         self, stream: TextIO, total_steps: float | None, seconds: float | None, *, may_end_early: bool = False
     ) -> None:
-        self.is_enabled = stream.isatty()
-        self._stream = stream
         self._total_steps = total_steps
         self._seconds = seconds
         self._may_end_early = may_end_early
-        self._started_at = self._stepped_at = self._drawn_at = 0.0
+        self._started_at = self._stepped_at = 0.0
         self._done_at_start = self._done = 0.0
         self._note = ""
-        self._is_visible = False
-        self._lock = threading.Lock()
-        self._closed = threading.Event()
-        self._ticker = threading.Thread(target=self._tick, name="raftkv-progress", daemon=True)
+        self._live = _live_line(stream, self._text) if stream.isatty() else None
+        self.is_enabled = self._live is not None and self._live.console.is_interactive
 
     def show(self, done: float, note: str) -> None:
-        """Show that ``done`` steps are complete. The bar is redrawn at most ten times a second."""
-        if not self.is_enabled:
-            return
-        with self._lock:
-            now = time.perf_counter()
-            if self._ticker.ident is None:
-                self._started_at, self._done_at_start = now, done
-                with signals.uninterrupted():  # the thread inherits this, and leaves signals to the others
-                    self._ticker.start()
-            if done != self._done:
-                self._done, self._stepped_at = done, now
-            self._note = note
-            if not self._is_visible or now - self._drawn_at >= REDRAW_SECONDS:
-                self._draw()
+        """Show that ``done`` steps are complete."""
+        now = time.perf_counter()
+        if not self._started_at:
+            self._started_at, self._done_at_start = now, done
+        if done != self._done:
+            self._done, self._stepped_at = done, now
+        self._note = note
+        if self._live and not self._live.is_started:
+            with signals.uninterrupted():  # the thread inherits this, and leaves signals to the others
+                self._live.start(refresh=True)
 
     def clear(self) -> None:
         """Erase the bar until the next ``show``, so that other output can be printed."""
-        with self._lock:
-            if self._is_visible:
-                self._is_visible = False
-                _overwrite_line(self._stream, "")
+        if self._live:
+            with signals.uninterrupted():  # or the thread could go on drawing
+                self._live.stop()
 
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self._closed.set()
+    def __exit__(self, *_: object) -> None:
         self.clear()
 
-    def _tick(self) -> None:
-        with suppress(OSError):  # the terminal is gone
-            while not self._closed.wait(TICK_SECONDS):
-                with self._lock:
-                    if self._is_visible:
-                        self._draw()
-
-    def _draw(self) -> None:
-        self._drawn_at, self._is_visible = time.perf_counter(), True
-        elapsed = self._drawn_at - self._started_at
+    def _text(self) -> str:
+        elapsed = time.perf_counter() - self._started_at
         if (left := self._seconds_left(elapsed)) is None:
             clock = f"{format_duration(elapsed)} so far"
         else:
@@ -93,7 +74,7 @@ class Progress:
             share_of_time = elapsed / self._seconds if self._seconds else 0.0
             filled = int(BAR_COLUMNS * min(1.0, max(share_of_steps, share_of_time)))
             line = f"[{'#' * filled:.<{BAR_COLUMNS}}] {line}"
-        _overwrite_line(self._stream, line)
+        return line
 
     def _seconds_left(self, elapsed: float) -> float | None:
         """Estimate the time until the steps or the seconds run out, if there is anything to go by."""
@@ -120,22 +101,39 @@ class StatusLine:
             return
         if not text:
             if self._started_at is not None:
-                _overwrite_line(sys.stderr, "")
+                _overwrite_line("")
             self._started_at = None
             return
         self._started_at = now if self._started_at is None else self._started_at
         self._shown_at = now
-        _overwrite_line(sys.stderr, f"  {now - self._started_at:.0f} s: {' '.join(text.split())}")
+        _overwrite_line(f"  {now - self._started_at:.0f} s: {' '.join(text.split())}")
 
 
-def _overwrite_line(stream: TextIO, text: str) -> None:
+def _overwrite_line(text: str) -> None:
     """Replace the terminal's current line. The text is cut, because a wrapped line cannot be overwritten."""
-    import shutil  # slow to import, and every client command imports this module
+    from rich.console import Console
+    from rich.text import Text
 
-    try:
-        columns = os.get_terminal_size(stream.fileno()).columns  # stdout may be a file
-    except (OSError, ValueError):
-        columns = 0
-    width = (columns or shutil.get_terminal_size().columns) - 1
-    stream.write(f"\r\x1b[K{text[:width]}")
-    stream.flush()
+    sys.stderr.write("\r\x1b[K")
+    Console(stderr=True).print(Text(text), end="", no_wrap=True, overflow="crop")
+
+
+def _live_line(stream: TextIO, text: Callable[[], str]) -> "Live":
+    """Return a display that keeps ``text()`` on one line of a terminal while it is started."""
+    from rich.console import Console
+    from rich.live import Live
+    from rich.text import Text
+
+    class ConsoleWithCursor(Console):
+        def show_cursor(self, show: bool = True) -> bool:  # noqa: FBT001, FBT002 (rich's signature)
+            """Never hide the cursor, because a process that is killed or suspended cannot restore it."""
+            return False
+
+    return Live(
+        console=ConsoleWithCursor(file=stream),
+        get_renderable=lambda: Text(text(), no_wrap=True, overflow="crop"),
+        refresh_per_second=1 / REDRAW_SECONDS,
+        transient=True,
+        redirect_stdout=False,
+        redirect_stderr=False,
+    )

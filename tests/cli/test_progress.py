@@ -115,6 +115,14 @@ def test_bar_is_not_written_to_a_file(monkeypatch, forces_color):
     assert output.getvalue() == ""
 
 
+def test_bar_is_disabled_on_a_terminal_that_cannot_overwrite_a_line(monkeypatch):
+    monkeypatch.setenv("TERM", "dumb")
+    with progress.Progress(terminal := Terminal(), 10, None) as bar:
+        bar.show(5, "a note")
+    assert not bar.is_enabled, "so that a campaign prints its progress as lines"
+    assert terminal.getvalue() == ""
+
+
 WAITING_PROGRAM = """
 import signal, sys
 from raftkv.cli.progress import Progress
