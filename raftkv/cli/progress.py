@@ -46,7 +46,7 @@ class Progress:
         if done != self._done:
             self._done, self._stepped_at = done, now
         self._note = note
-        if self._live and not self._live.is_started:
+        if self._live and self.is_enabled and not self._live.is_started:
             with signals.uninterrupted():  # the thread inherits this, and leaves signals to the others
                 self._live.start(refresh=True)
 
