@@ -86,8 +86,7 @@
     const { steps, lanes, entries } = recording.trace;
     const recent = steps.slice(steps.findLastIndex((one) => one.t < now() - ELECTION_NEWS_SECONDS) + 1);
     const won = recent.findLast((one) => one.set?.role === "leader" && !one.set.state);
-    const isWrite = (entry) => isCommand(entry) && !isInternal(entry);
-    if (!won || recent.some((one) => one.t > won.t && one.add?.some((place) => isWrite(entries[place])))) {
+    if (!won || recent.some((one) => one.t > won.t && one.add?.some((place) => isCommand(entries[place])))) {
       return;
     }
     if (states[won.lane].state !== "up" || states[won.lane].role !== "leader") return;

@@ -6,14 +6,7 @@ const MAX_CELL = 112; // the width of an entry
 
 const indexOfEntry = ([index]) => index;
 const isCommand = ([, , kind]) => kind === "command";
-
-// Return whether an entry is a command that a member proposed by itself, and not for a client.
-function isInternal(entry) {
-  const [, , , text] = entry;
-  const isPublication = /^publish \S+$/.test(text);
-  const isClassName = /^([A-Z][a-z]+){2,}$/.test(text);
-  return isCommand(entry) && (isPublication || isClassName) && !text.endsWith("Request");
-}
+const isInternal = ([, , kind]) => kind === "internal"; // the members' own bookkeeping
 
 // Return the index after the longest log, and the index to keep in view.
 function logSpan(states, offence) {
@@ -24,7 +17,6 @@ function logSpan(states, offence) {
 // Return the shortest text that identifies an entry: "put k v" becomes "k=v".
 function entryLabel(entry) {
   const [, , kind, text] = entry;
-  if (isInternal(entry)) return "internal";
   return kind === "command" ? text.replace(/^put (\S+) /, "$1=") : kind.replace("configuration", "config");
 }
 

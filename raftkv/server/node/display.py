@@ -123,7 +123,7 @@ def _confirmation(message: Message) -> str:
         case HeartbeatReply():
             return f", round {message.round}"
         case ForwardProposals():
-            commands = "; ".join(_command(one) for one in message.commands[:MAX_COMMANDS])
+            commands = "; ".join(_command(one)[1] for one in message.commands[:MAX_COMMANDS])
             more = len(message.commands) - MAX_COMMANDS
             return f", {shortened(commands)}" + (f" and {more} more" if more > 0 else "")
         case ReadIndex():
@@ -182,15 +182,20 @@ def kind_name(kind: int) -> str:
 
 def entry_row(entry: Entry, name: NameOf) -> list[Any]:
     """Return an entry as a row of a viewer document: index, term, kind and text."""
-    size = len(entry.data)
-    text = entry_text(entry, name) if size <= MAX_DECODED_BYTES else f"{size} bytes"
-    return [entry.index, entry.term, kind_name(entry.kind), text]
+    kind, size = kind_name(entry.kind), len(entry.data)
+    if size > MAX_DECODED_BYTES:
+        text = f"{size} bytes"
+    elif entry.kind == EntryKind.COMMAND:
+        kind, text = _command(entry.data)
+    else:
+        text = entry_text(entry, name)
+    return [entry.index, entry.term, kind, text]
 
 
 def entry_text(entry: Entry, name: NameOf) -> str:
     """Return a one-line summary of an entry."""
     if entry.kind == EntryKind.COMMAND:
-        return shortened(_command(entry.data))
+        return _command(entry.data)[1]
     if entry.kind != EntryKind.CONFIGURATION:
         return ""
     try:
@@ -201,11 +206,13 @@ def entry_text(entry: Entry, name: NameOf) -> str:
     return ", ".join(f"{group} {' '.join(map(name, members))}" for group, members in groups if members)
 
 
-def _command(data: bytes) -> str:
+def _command(data: bytes) -> tuple[str, str]:
+    """Return a command's kind and its text."""
     # This loads the state machine, which is slow in a browser, and which the course's clusters do not have.
-    from raftkv.server.node.entries import command_text
+    from raftkv.server.node.entries import command_summary
 
-    return command_text(data)
+    kind, text = command_summary(data)
+    return kind, shortened(text)
 
 
 # ---------------------------------------------------------------- events

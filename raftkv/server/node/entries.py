@@ -17,7 +17,16 @@ from raftkv.schema.kv import (
     TxnRequest,
 )
 from raftkv.schema.lease import LeaseGrantRequest, LeaseRevokeRequest
-from raftkv.server.state.commands import Command, ExpireLease, PublishMember, decode_command
+from raftkv.server.state.commands import (
+    CheckpointLeases,
+    Command,
+    ExpireLease,
+    GrantToken,
+    PublishMember,
+    RaiseLevel,
+    RecordStorage,
+    decode_command,
+)
 from raftkv.server.state.membership import MemberChange, MemberChangeKind, MemberInfo, decode_context
 
 MAX_QUOTED_BYTES = 320
@@ -25,6 +34,9 @@ MAX_QUOTED_BYTES = 320
 
 MAX_TXN_CHARS = 67
 """Characters that a txn's condition and two branches share, beside its keywords. The longest are cut."""
+
+_INTERNAL = (CheckpointLeases, GrantToken, PublishMember, RaiseLevel, RecordStorage)
+"""The members' own bookkeeping, which changes no key."""
 
 _OPERATORS: dict[int, str] = {
     CompareResult.EQUAL: "=",
@@ -73,10 +85,12 @@ def change_text(entry: Entry, name: Callable[[int], str]) -> str:
     return ""
 
 
-def command_text(data: bytes) -> str:
-    """Describe a command in one line."""
+def command_summary(data: bytes) -> tuple[str, str]:
+    """Return a command's kind, "command" or "internal", and its description in one line."""
     command = decode_entry(EntryKind.COMMAND, data).command
-    return f"{len(data)} bytes" if command is None else _request(command.request)
+    if command is None:
+        return "command", f"{len(data)} bytes"
+    return "internal" if isinstance(command.request, _INTERNAL) else "command", _request(command.request)
 
 
 def _request(request: Any) -> str:

@@ -7,7 +7,7 @@ from raftkv.raft.messages import AppendEntries, AppendEntriesReply
 from raftkv.schema.kv import Compare, CompareTarget, PutRequest, RequestOp, TxnRequest
 from raftkv.server.node.display import MessageWeights, entry_row
 from raftkv.server.node.display_json import entry_json
-from raftkv.server.state.commands import RequestId, encode_command
+from raftkv.server.state.commands import PublishMember, RaiseLevel, RequestId, encode_command
 
 pytestmark = pytest.mark.quick
 
@@ -95,3 +95,16 @@ def put(value):
 def test_a_txn_shows_its_else_branch(command, text):
     entry = Entry(2, 5, EntryKind.COMMAND, encode_command(RequestId(1, 1, 1), command))
     assert entry_row(entry, name)[3] == text
+
+
+@pytest.mark.parametrize(
+    ("request_", "kind"),
+    [
+        (PublishMember(1, "two words", []), "internal"),
+        (RaiseLevel(2, 5), "internal"),
+        (PutRequest(b"k"), "command"),
+    ],
+)
+def test_a_row_marks_the_members_own_bookkeeping(request_, kind):
+    entry = Entry(5, 2, EntryKind.COMMAND, encode_command(RequestId(255, 1, 7), request_))
+    assert entry_row(entry, name)[2] == kind
