@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from raftkv.cli.main import main
+from raftkv.client import BlockingClient
 from raftkv.lab.chaos.recheck import check_again
 from raftkv.lab.cluster import free_ports, launcher
 
@@ -122,21 +123,42 @@ def is_alive(pid: int) -> bool:
     return state != "Z"
 
 
+@pytest.fixture
+def emptied(urls):
+    """The URLs of a running system, without the keys that other tests have left."""
+    with BlockingClient(urls) as client:
+        client.delete_prefix("")
+    return urls
+
+
+def test_an_external_cluster_with_someones_keys_is_left_unchanged(emptied, capsys):
+    command = ["chaos", "run", "--system", "external", "--endpoints", ",".join(emptied)]
+    command += ["--workload", "register", "--faults", "none", "--time", "300ms", "--clients", "2"]
+    with BlockingClient(emptied) as client:
+        for _ in range(2):  # the second time, the keys of a run are there too
+            revision = client.put("recipe", "mine").revision
+            assert main(command) == 1
+            assert "holds keys, such as recipe" in capsys.readouterr().out
+            assert client.get("recipe").value == b"mine"
+            assert client.delete("recipe").revision == revision + 1
+            assert main(command) in (0, 7)
+
+
 def test_external_cluster_is_tested_at_its_endpoints(
-    urls: list[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    emptied: list[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     out = tmp_path / "run"
-    endpoints = ["--system", "external", "--endpoints", ",".join(urls)]
+    endpoints = ["--system", "external", "--endpoints", ",".join(emptied)]
     choices = ["--workload", "register", "--faults", "client-links", "--time", "3s", "--clients", "6"]
     code = main(["chaos", "run", *endpoints, *choices, "--out", str(out), "--json"])
     output = json.loads(capsys.readouterr().out)
     assert output["verdict"] in ("passed", "weak")
     assert code == {"passed": 0, "weak": 7}[output["verdict"]]
     assert output["figures"]["acknowledged"] > 0
-    assert run_json(out)["nodes"] == len(urls)
+    assert run_json(out)["nodes"] == len(emptied)
 
 
-def test_the_printed_command_repeats_the_run_every_time(urls, tmp_path, capsys, monkeypatch):
+def test_the_printed_command_repeats_the_run_every_time(emptied, tmp_path, capsys, monkeypatch):
     monkeypatch.chdir(tmp_path)
     arguments = [
         "chaos",
@@ -144,7 +166,7 @@ def test_the_printed_command_repeats_the_run_every_time(urls, tmp_path, capsys, 
         "--system",
         "external",
         "--endpoints",
-        ",".join(urls),
+        ",".join(emptied),
         "--workload",
         "register",
     ]

@@ -18,7 +18,7 @@ from raftkv.schema.cluster import (
     MemberPromoteRequest,
     MemberRemoveRequest,
 )
-from raftkv.schema.kv import CompactionRequest
+from raftkv.schema.kv import CompactionRequest, KeyValue, PutRequest, RangeRequest, RangeResponse
 from raftkv.schema.maintenance import DefragmentRequest, MoveLeaderRequest, StatusRequest, StatusResponse
 
 STATUS_SECONDS = 0.5
@@ -86,6 +86,15 @@ class AdminClient:
     async def compact(self, url: str, revision: int) -> None:
         """Compact the history before ``revision``."""
         await self._change(url, CompactionRequest(revision=revision, physical=True))
+
+    async def read(self, url: str, request: RangeRequest) -> list[KeyValue]:
+        """Return the keys of a range."""
+        reply: RangeResponse = await self._change(url, request)
+        return reply.kvs
+
+    async def put(self, url: str, key: bytes) -> None:
+        """Write a key with an empty value."""
+        await self._change(url, PutRequest(key=key))
 
     async def _change(self, url: str, request: Any) -> Any:
         route = route_of(request)

@@ -13,6 +13,7 @@ from raftkv.lab.chaos.errors import ChaosError
 from raftkv.lab.chaos.interface import Capability, NodeState
 from raftkv.lab.chaos.systems.etcd.admin import AdminClient
 from raftkv.lab.chaos.systems.etcd.credentials import INSECURE, Security, current_credentials, enable_auth
+from raftkv.lab.chaos.systems.etcd.used_keys import mark_end, refuse_foreign_keys
 from raftkv.lab.chaos.systems.proxied import LocalNode, LocalSystem, ProxiedSystem
 from raftkv.lab.cluster.fault_client import FaultClient
 from raftkv.lab.cluster.launcher import MemberConfig, Program
@@ -201,27 +202,34 @@ class External(ProxiedSystem):
         self._proxied: dict[str, str] = {}
         self._members: dict[int, str] = {}
         self._api = AdminClient(parsed[0].url)
+        self._checked_url = ""  # the endpoint at which the cluster was found to hold nobody's data
 
     @property
     def nodes(self) -> Sequence[str]:
         return tuple(self._direct)
 
     async def setup(self) -> None:
-        """Start a proxy for each endpoint. Raises ``ChaosError`` if no endpoint responds."""
+        """Start a proxy for each endpoint. Raises ``ChaosError`` if none responds, or the cluster has data."""
         await self._api.open()
         for name, endpoint in self._direct.items():
             port = free_ports(1)[0]
             self.network.add_clients_proxy(name, port, endpoint.host, endpoint.port)
             self._proxied[name] = f"http://{HOST}:{port}"
-        states = await self.poll()
-        if not any(state.role for state in states):
+        states = [state for state in await self.poll() if state.role]
+        if not states:
             raise ChaosError(
                 f"none of {', '.join(endpoint.url for endpoint in self._direct.values())} responds"
             )
+        serving = next((state for state in states if state.role in ("leader", "follower")), states[0])
+        url = self.direct_url(serving.name)
+        await refuse_foreign_keys(self._api, url)
+        self._checked_url = url
 
     async def teardown(self) -> None:
         await self.cancel_tasks()
         await self.network.close()
+        if self._checked_url:
+            await mark_end(self._api, self._checked_url)
         await self._api.close()
 
     def client_url(self, node: str) -> str:
