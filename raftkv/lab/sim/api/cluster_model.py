@@ -89,6 +89,13 @@ class RequestIds:
         boots.setdefault(boot, {})[sequence] = index
         return True
 
+    def is_overtaken(self, request: RequestId, window: int, indexes: range) -> bool:
+        """Return whether a request was never executed, and one of these entries moved the window past it."""
+        executed = self._indexes.get(request.member, {}).get(request.boot, {})
+        return request.sequence not in executed and any(
+            sequence >= request.sequence + window and index in indexes for sequence, index in executed.items()
+        )
+
     def remembered_at(self, index: int) -> dict[tuple[int, int], list[int]]:
         """Return the sequence numbers that the table of executed requests holds after entry ``index``.
 

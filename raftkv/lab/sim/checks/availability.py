@@ -24,7 +24,7 @@ from raftkv.lab.sim.world.calls import ApiCall, ClientStream
 from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.members import MAX_DRIFT, NOT_HEALED, Member
 from raftkv.lab.sim.world.world import World
-from raftkv.raft import NO_NODE, Message, Part, Role, Status
+from raftkv.raft import NO_NODE, EntryKind, Message, Part, Role, Status
 from raftkv.raft.messages import InstallSnapshot, PreVoteReply, TimeoutNow
 from raftkv.raft.quorum import is_majority
 from raftkv.schema.kv import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest
@@ -36,6 +36,7 @@ from raftkv.schema.lease import (
 )
 from raftkv.schema.maintenance import AlarmType
 from raftkv.server.node.node import Node
+from raftkv.server.state.commands import Command, decode_command
 
 SAMPLE_SECONDS = 0.25
 
@@ -579,8 +580,9 @@ class Availability(Listener):
         error = call.answer
         is_unavailable = isinstance(error, NoLeader | NotLeader | NodeStopped | NoSpace)
         if isinstance(error, RequestTimedOut):
-            # If a snapshot replaces the entry of a write, the member never learns its result.
-            may_have_lost_result = request.kind in WRITES and self._has_skipped_entry(request.stream)
+            may_have_lost_result = request.kind in WRITES and (
+                self._has_skipped_entry(request.stream) or self._has_left_window(call)
+            )
             is_unavailable = self._has_deadline(request) and not may_have_lost_result
         # The member had no other work. A few such rejections pass, as a peer's proposal may come in between.
         if isinstance(error, TooManyRequests) and request.alone:
@@ -597,14 +599,31 @@ class Availability(Listener):
                 )
 
     def _has_skipped_entry(self, stream: ClientStream) -> bool:
-        """Return whether a snapshot that the member installed during a write contains that write's entry."""
+        """Return whether a snapshot that the member installed during a write contains that write's entry.
+
+        The member then never learns the result.
+        """
         call, writes = stream.call, history_of(self._world).writes
         skipped = (index for indexes in stream.skipped_entries for index in indexes if index > call.floor)
-        commands = (writes[index].command for index in skipped if index in writes)
-        own = [command.request for command in commands if command.request_id.member == call.member]
-        if isinstance(call.request, LeaseGrantRequest):  # the member may choose its id, and raise its TTL
-            return any(isinstance(one, LeaseGrantRequest) and call.request.ID in (0, one.ID) for one in own)
-        return call.request in own
+        return any(_is_command_of(call, writes[index].command) for index in skipped if index in writes)
+
+    def _has_left_window(self, call: ApiCall) -> bool:
+        """Return whether later writes moved the scenario's small deduplication window past a write.
+
+        Its entry then counts as a duplicate, and the member cannot tell whether an earlier copy took effect.
+        The window's size comes from the scenario, and the order of the entries from the committed log.
+        """
+        if (window := self._world.scenario.options.get("dedup-window")) is None:
+            return False
+        history = history_of(self._world)
+        for entry in history.entries[call.floor : call.after]:  # those applied during the call
+            if entry.kind == EntryKind.COMMAND and _is_command_of(
+                call, command := decode_command(entry.data)
+            ):
+                since_call = range(call.floor + 1, entry.index)
+                if history.request_ids.is_overtaken(command.request_id, int(window), since_call):
+                    return True
+        return False
 
     def _serving_leader(self, member: Member, since: float) -> str:
         """Name the leader under which a member has been able to serve since ``since``, or return ""."""
@@ -634,6 +653,15 @@ class Availability(Listener):
             if leaking_since <= start and self._serving_leader(member, start):
                 detail = f"{member.name} has had more waiters than requests for {now - start:g} s"
                 self._world.fail("bounds", f"{detail}, now {node.waiting}", members=(number,))
+
+
+def _is_command_of(call: ApiCall, command: Command) -> bool:
+    """Return whether a command in the log is what the member of a call proposes for it."""
+    if command.request_id.member != call.member:
+        return False
+    if isinstance(call.request, LeaseGrantRequest):  # the member may choose its id, and raise its TTL
+        return isinstance(command.request, LeaseGrantRequest) and call.request.ID in (0, command.request.ID)
+    return bool(command.request == call.request)
 
 
 def _follows(state: Status, leadership: _Leadership) -> bool:

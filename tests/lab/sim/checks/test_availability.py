@@ -15,6 +15,7 @@ from raftkv.server.node.proposals import Waiters
 from raftkv.server.node.read_index import ReadBarrier
 from raftkv.server.node.tasks.lessor import Lessor
 from raftkv.server.service.kv import KvService
+from raftkv.server.state import dedup
 from tests.lab.sim.checks.outages import ISOLATE_N3, run, setting
 from tests.lab.sim.checks.outages import without_step_checks as without_step_checks
 from tests.lab.sim.cluster import SimCluster
@@ -143,6 +144,45 @@ def test_a_write_may_not_time_out_without_a_snapshot():
     lines = "at 6 c2 via n2 put k1 a; heal at 8 with n1 n2 n3"
     assert run(lines).passed
     assert run(lines, setting(KvService, "put", time_out)).check == "liveness of requests"
+
+
+REORDERED_WRITES = """# raftkv scenario 1
+nodes 2
+seed 4700116
+workload sessions
+option election-timeout 500
+option forward-bytes 1
+network 0.2ms..1.2ms reorder
+at 2.9 c160 via n2 revoke
+at 2.9 c162 via n2 revoke
+at 2.9 c164 via n2 revoke
+heal at 3 with n1 n2
+"""
+"""The first write reaches the leader after the third."""
+
+
+def test_a_write_may_time_out_if_it_leaves_the_scenarios_deduplication_window():
+    result = run_scenario(parse_scenario(REORDERED_WRITES + "option dedup-window 2"))
+    assert result.passed, result.detail
+    assert "request unanswered" in result.note
+
+
+@pytest.mark.parametrize("option", ["", "option dedup-window 3"])
+def test_the_servers_own_deduplication_window_excuses_no_timeout(option, monkeypatch):
+    monkeypatch.setattr(dedup, "WINDOW", 2)  # the option replaces this when the run begins
+    scenario = parse_scenario(REORDERED_WRITES + option)
+    result = run_scenario(scenario, on_world=lambda _: setattr(dedup, "WINDOW", 2))
+    assert result.check == "liveness of requests"
+
+
+def test_a_small_deduplication_window_excuses_no_other_timeout():
+    async def time_out_after_writing(service, *arguments):
+        await put(service, *arguments)
+        raise RequestTimedOut("planted")
+
+    put = KvService.put
+    lines = "option dedup-window 2; at 6 c2 via n2 put k1 a; heal at 8 with n1 n2 n3"
+    assert run(lines, setting(KvService, "put", time_out_after_writing)).check == "liveness of requests"
 
 
 PUT_AT_A_JOINING_MEMBER = """# raftkv scenario 1
