@@ -154,6 +154,27 @@ def test_a_right_answer_to_a_twist_is_judged_by_its_own_rules(twist):
     assert (played[-1]["violations"], played[-1]["stopped"]) == ([], False)
 
 
+TWISTED_RUNS = {
+    "weighted_votes": ["cluster 3", "partition n1 | n2 n3", "timeout n2; stabilize"],
+    "witness": ["cluster 3", "timeout n3; stabilize"],
+    "terms_in_turn": ["cluster 3", "timeout n2; stabilize"],
+    "backup_fields": [
+        *("cluster 3", "partition n1 n2 | n3", "timeout n1; stabilize", "propose n1 x; stabilize", "heal"),
+        "crash n1; restart n1; timeout n1; stabilize",
+    ],
+}
+
+
+@pytest.mark.parametrize("twist", lessons()[14].exercise.twists)
+def test_only_an_answer_that_ignores_its_twist_violates_it(twist):
+    def violated(source):
+        played = frames(TWISTED_RUNS[twist], {"number": 14, "twist": twist, "source": source})
+        return [violation["name"] for violation in played[-1]["violations"]]
+
+    assert violated(lessons()[14].answer) == [twist]
+    assert violated(lessons()[14].twisted(twist).answer) == []
+
+
 def test_an_answer_that_does_not_load_is_refused():
     assert (
         "your code cannot run" in json.loads(call("play", json.dumps([answer(6, "("), ELECTED, {}])))["error"]

@@ -16,7 +16,6 @@ from raftkv.classroom.exercise import lessons
 from raftkv.errors import ConfigError
 
 if TYPE_CHECKING:
-    from raftkv.classroom.exercises.ex14_cluster.twists import TwistedCore
     from raftkv.classroom.site.playground import Playground
     from raftkv.lab.rafttest.cluster import CoreMaker
 
@@ -154,6 +153,7 @@ def _playground(core: CoreChoice, first: str) -> "Playground":
     from raftkv.classroom.card import Card
     from raftkv.classroom.site.cores import CORES, Core
     from raftkv.classroom.site.playground import Playground, core_check
+    from raftkv.lab.invariants.twists import TWISTS
 
     if isinstance(core, str):
         return Playground(CORES[core], first)
@@ -166,7 +166,7 @@ def _playground(core: CoreChoice, first: str) -> "Playground":
     code = answer if isinstance(answer, Card) else rules.code_of(answer)
     if isinstance(code, Card):
         raise ConfigError(f"your code cannot run ({code.place}): {code.detail}")
-    twist_rules = cast("TwistedCore", rules).observer().rules if lesson.twist else ()
+    twist_rules = TWISTS[lesson.twist].rules if lesson.twist else ()
     return Playground(Core("my code", cast("CoreMaker", code)), first, path, twist_rules)
 
 

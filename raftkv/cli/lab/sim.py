@@ -24,7 +24,9 @@ from raftkv.cli.output import print_stderr
 from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
-from raftkv.lab.cores.loader import core_named, twist_of
+from raftkv.lab.cores.loader import core_named, recorded_twist
+from raftkv.lab.invariants.twists import TWISTS, WITNESS_CLUSTER_SIZE
+from raftkv.lab.rafttest.cluster import parts_of
 from raftkv.lab.rafttest.schedule_file import MAX_BYTES, format_schedule, is_schedule_file, read_schedule
 from raftkv.lab.sim.report.headline import headline, one_line
 from raftkv.lab.sim.run import Result, run_scenario
@@ -35,6 +37,7 @@ from raftkv.lab.sim.search.aims import AIMED_PER_ROUND, ROUND_SEEDS, Seeds
 from raftkv.lab.sim.search.campaign import Job, Totals, local_executor, run_seeds
 from raftkv.lab.sim.search.tiers import DEFAULT, DEFAULT_SEED_COUNT, Tier
 from raftkv.platform import console
+from raftkv.raft import Part
 from raftkv.text.files import decode
 from raftkv.viewer import Document, render
 from raftkv.viewer.text import failure_logs
@@ -49,11 +52,8 @@ DEFAULT_SEEDS = (0, 100)
 REPORT_SECONDS = 10.0
 """Seconds between two progress lines when stderr is not a terminal."""
 
-UNSIMULATED_TWISTS = ("weighted_votes",)
-"""The twists of exercise 14 that replace an invariant. The simulator refuses their cores."""
-
-TWIST_NODES = 3
-"""The members of each seed's cluster under a twist. A single one might be a witness, which never leads."""
+TWIST_PARTS = frozenset({Part.FORWARDING, Part.READ_INDEX})
+"""The parts that a core with a twist may have. No twist says how its rule applies to the others."""
 
 ORIGIN_FLAG = re.compile(r"""\s(--core|--mutant)[\s=]+((?:'[^']*'|"[^"]*"|[^\s'"])+)""")
 """A flag that selects the code to run, and its quoted value, in the ``# from`` comment of a shrunk script."""
@@ -379,18 +379,23 @@ def _job(arguments: argparse.Namespace) -> Job:
 def _nodes(arguments: argparse.Namespace) -> int:
     """Return the number of members, or 0 for any. Raises ConfigError if the core's twist cannot be tested."""
     nodes: int = arguments.nodes or 0
-    if not (twist := twist_of(arguments.core or "")):
+    name = recorded_twist(arguments.core or "")
+    if (twist := TWISTS.get(name)) is None:
         return nodes
-    advice = command_hint("learn check 14")
-    if twist in UNSIMULATED_TWISTS:
+    refusal = f"--core {arguments.core}: the twist {name}"
+    advice = f"test it with {command_hint('learn check 14')}"
+    if twist.instead_of:
         raise ConfigError(
-            f"--core {arguments.core}: the twist {twist} changes what a majority is, and the simulator knows "
-            f"only Raft's; test it with {advice}"
+            f"{refusal} changes what a majority is, and the simulator knows only Raft's; {advice}"
         )
-    if nodes == 1:
-        raise ConfigError(f"--nodes 1: the twist {twist} needs several members")
-    print_stderr(f"not tested here: the rule that the twist {twist} adds; check it with {advice}")
-    return nodes or (TWIST_NODES if getattr(arguments, "target", "0").isdecimal() else 0)
+    if others := set(parts_of(core_named(arguments.core))) - TWIST_PARTS:
+        parts = ", ".join(sorted(f"Part.{part.name}" for part in others))
+        raise ConfigError(
+            f"{refusal} has no rule for a core with {parts}; remove that from `parts`, or {advice}"
+        )
+    if twist.has_witness and getattr(arguments, "target", "0").isdecimal():  # a script has its own size
+        return nodes or WITNESS_CLUSTER_SIZE
+    return nodes
 
 
 def _missing_origin(target: str, job: Job) -> list[str]:

@@ -12,6 +12,9 @@ from raftkv.lab.user_classes import load_class
 from raftkv.raft import Consensus, make_core
 from raftkv.text.files import decode
 
+COURSE_RECORD = "learn.json"
+"""The file beside a student's answers in which the course records their twists."""
+
 
 @functools.cache
 def core_named(name: str) -> Callable[..., Consensus]:
@@ -29,18 +32,17 @@ def core_named(name: str) -> Callable[..., Consensus]:
     if problem := _missing(core):
         _, _, class_name = name.rpartition(":")
         raise ConfigError(f"--core {name}: {class_name} {problem}; {CONTRACT_PAGE}")
-    return cast(
-        "Callable[..., Consensus]", core if NODE_PARTS.issubset(parts) else AdaptedMaker(core, twist_of(name))
-    )
+    make = core if NODE_PARTS.issubset(parts) else AdaptedMaker(core, recorded_twist(name))
+    return cast("Callable[..., Consensus]", make)
 
 
-def twist_of(name: str) -> str:
-    """Return the twist that the course's ``learn.json`` beside a core's file records for it, or ""."""
+def recorded_twist(name: str) -> str:
+    """Return the twist that the ``COURSE_RECORD`` beside a core's file records for it, or ""."""
     file = Path(name.rpartition(":")[0])
     if file.suffix != ".py":
         return ""
     try:
-        return str(json.loads(decode(file.with_name("learn.json").read_bytes()))[file.stem]["twist"])
+        return str(json.loads(decode(file.with_name(COURSE_RECORD).read_bytes()))[file.stem]["twist"])
     except (OSError, ValueError, LookupError, TypeError):  # it is no answer, or has no twist
         return ""
 

@@ -186,6 +186,7 @@ class MemberRecord:
         self.configurations: History = []  # the configurations in the log
         self.changed_from = 1  # the first index that the last step changed, or the one after the log's end
         self.truncated = False  # whether the last step deleted or replaced entries
+        self.truncated_by: Event | None = None  # the last event that did; its effects may be a later step
         self.changed = False  # whether the last step may have changed the log
         self.rebased = False  # whether the last step changed the log's first index
         self._first_index = 1
@@ -451,7 +452,7 @@ class Ledger:
 
     def record(self, step: Step) -> None:
         """Add a step, before the invariants are checked. On a conflict, the earlier observation is kept."""
-        node_id, _before, _event, after, effects, sent = step
+        node_id, _before, event, after, effects, sent = step
         if (member := self.members.get(node_id)) is None:
             member = self.members[node_id] = MemberRecord()
             self.losses += 1
@@ -460,6 +461,8 @@ class Ledger:
         member.peers_may_lack = member.losses_seen != self.losses
         member.losses_seen = self.losses
         member.follow_log(after.log, self.committed)
+        if member.truncated:
+            member.truncated_by = event
         member.applied_before = member.applied
         if effects:
             member.take_effects(effects)

@@ -106,8 +106,9 @@ class Rule(NamedTuple):
     @property
     def citation(self) -> str:
         """Where to read about the invariant, e.g. ``paper §5.2, thesis §3.4``."""
-        paper = PAPER_SECTIONS.get(self.section)
-        return f"paper {paper}, thesis {self.section}" if paper else f"thesis {self.section}"
+        _, twist_of, section = self.section.rpartition("twist of ")
+        paper = PAPER_SECTIONS.get(section)
+        return twist_of + (f"paper {paper}, thesis {section}" if paper else f"thesis {section}")
 
 
 class AboutEntry(str):

@@ -19,6 +19,7 @@ from raftkv.lab.checkers.history import HistoryError
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.invariants.ledger import Step
 from raftkv.lab.invariants.rules import Violation
+from raftkv.lab.invariants.twists import twist_of
 from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.api.workload import ApiWorkload
 from raftkv.lab.sim.checks import damaged_copies, final
@@ -214,7 +215,9 @@ class _Run:
             world.subscribe(listener)
         self.result = Result(scenario.seed)
         self._healed: list[Member] = []
-        self._has_twist = bool(getattr(make, "twist", ""))
+        if twist := twist_of(make):
+            twist.check_size(scenario.nodes)
+        self._has_witness = twist is not None and twist.has_witness
         self._lacks_majority = False  # too few members could be healed to serve
 
     def _listeners(self, make: CoreFactory) -> Iterator[Listener]:
@@ -347,11 +350,11 @@ class _Run:
         if self.scenario.beyond_repair:  # any disk may be corrupt, so see which members can still start
             await healing.start_all(world)
             self._raise_if_failed()
-        # Under a twist, not every majority can elect a leader, so all members are healed.
-        scenario = replace(self.scenario, heal=None) if self._has_twist else self.scenario
+        # With a witness, not every majority can elect a leader, so all members are healed.
+        scenario = replace(self.scenario, heal=None) if self._has_witness else self.scenario
         self._healed = healing.choose_healed(world, scenario, self.driver.pending_voter_sets())
         has_majority = healing.has_majority(world, self.scenario, self._healed)
-        if self._has_twist and len(self._healed) < len(world.voters()):
+        if self._has_witness and len(self._healed) < len(world.voters()):
             has_majority = False
         world.events.healed(self._healed)
         healing.heal(world, self._healed, self.scenario.heal.others if self.scenario.heal else OFF)

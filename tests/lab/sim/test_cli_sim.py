@@ -10,14 +10,11 @@ from random import Random
 
 import pytest
 
-from raftkv.classroom.exercise import lessons
-from raftkv.classroom.exercises.ex14_cluster import twists
 from raftkv.cli import args
 from raftkv.cli.lab import sim
 from raftkv.cli.lab.sim_summary import print_summary
 from raftkv.cli.main import main
 from raftkv.errors import ConfigError
-from raftkv.lab.invariants.rules import RULES
 from raftkv.lab.replay.file import RecordFile
 from raftkv.lab.replay.recorder import RecordedCore
 from raftkv.lab.sim.run import Result, run_scenario
@@ -331,7 +328,7 @@ def test_invalid_duration_is_rejected(text: str) -> None:
         args.parse_seconds(text)
 
 
-# ---------------------------------------------------------------- a script's core, and twists
+# ---------------------------------------------------------------- a script's core
 
 
 def test_a_script_does_not_pass_without_the_core_that_it_came_from(tmp_path: Path, capsys) -> None:
@@ -341,26 +338,3 @@ def test_a_script_does_not_pass_without_the_core_that_it_came_from(tmp_path: Pat
     output, errors = capsys.readouterr()
     assert json.loads(output)["verdict"] == "inconclusive"
     assert errors.strip().endswith("add: --core a.py:A")
-
-
-def answer_with(twist: str, directory: Path) -> str:
-    (directory / "ex14_cluster.py").write_text(lessons()[14].twisted(twist).answer, encoding="utf-8")
-    (directory / "learn.json").write_text(json.dumps({"ex14_cluster": {"twist": twist}}))
-    return f"{directory / 'ex14_cluster.py'}:MyRaft"
-
-
-def test_a_witness_is_not_expected_to_lead(tmp_path: Path) -> None:
-    script, core = tmp_path / "run.txt", answer_with("witness", tmp_path)
-    script.write_text(  # of the two members that are healed, only the witness has the whole log
-        "# raftkv scenario 1\nnodes 3\nseed 2\nat 0.1 kill n2\n"
-        "at 6 c1 via n1 put k1 v\nheal at 8 with n2 n3\n"
-    )
-    assert main(["sim", "replay", str(script), "--core", core]) == 0
-    assert main(["sim", "run", "--seeds", "1..3", "--jobs", "1", "--core", core]) == 0
-
-
-@pytest.mark.parametrize("twist", lessons()[14].exercise.twists)
-def test_exactly_the_twists_that_replace_an_invariant_are_refused(twist: str, tmp_path: Path) -> None:
-    replaces = not set(RULES) <= set(getattr(twists, twist).observer().rules)
-    code = main(["sim", "replay", "1", "--core", answer_with(twist, tmp_path)])
-    assert code == (2 if replaces else 0)

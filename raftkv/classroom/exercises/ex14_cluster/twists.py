@@ -1,13 +1,14 @@
 """Twists for exercise 14: each changes one rule of Raft, and has a reference implementation here.
 
 A solution that was copied from elsewhere fails a twist, while a student who understands their own changes a
-few lines. To add a twist, write its invariant (``twisted_rules.py``), its reference core (here), its cases
-(``NAME.txt``, whose first case a standard core fails) and its description (``## Why NAME`` in ``text.md``).
+few lines. To add a twist, write its invariant (``lab/invariants/twists.py``), its reference core (here), its
+cases (``NAME.txt``, whose first case a standard core fails) and its description (``## Why NAME`` in
+``text.md``).
 
 The classes override only methods that students write, so the sandbox's copy has their bodies removed.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from functools import cached_property, partial
 from pathlib import Path
 from random import Random
@@ -15,13 +16,13 @@ from typing import Any
 
 from raftkv.classroom.claims import claim_of
 from raftkv.classroom.core_stage import CoreStage
-from raftkv.classroom.exercises.ex14_cluster import twisted_rules
 from raftkv.classroom.exercises.ex14_cluster.engine import Server
 from raftkv.classroom.exercises.ex14_cluster.stage import WholeCoreStage
 from raftkv.classroom.exercises.ex14_cluster.whole_core import WholeCore
 from raftkv.classroom.script import Stage, play
 from raftkv.classroom.script_check import Case, read_cases
-from raftkv.lab.invariants.rules import RULES, Observer, Rule, committed_is_on_majority, leader_has_majority
+from raftkv.lab.invariants.rules import Observer
+from raftkv.lab.invariants.twists import TWISTS
 from raftkv.raft.messages import AppendEntries, AppendEntriesReply, RequestVoteReply
 from raftkv.raft.types import Role
 
@@ -33,24 +34,18 @@ ABOUT_MAJORITIES = (
 
 
 class TwistedCore(WholeCore):
-    """The check for a twist. Its invariant ``rule`` replaces the standard invariants in ``instead_of``.
+    """The check for the twist ``name``. ``own`` is the reference core with the twist."""
 
-    ``own`` is the reference core with the twist.
-    """
-
-    def __init__(self, rule: Rule, own: type[Server], instead_of: Sequence[Rule] = ()) -> None:
-        """Set up the check for a variant of Raft, with its invariant ``rule`` and its reference core ``own``.
-
-        ``instead_of`` has the standard invariants that the variant breaks on purpose.
-        """
-        super().__init__(rule.name)
-        self.own, self.claim = own, claim_of(rule)
-        self._own_cases = read_cases(Path(__file__).with_name(f"{rule.name}.txt"))
+    def __init__(self, name: str, own: type[Server]) -> None:
+        super().__init__(name)
+        twist = TWISTS[name]
+        self.own, self.claim = own, claim_of(twist.rule)
+        self._own_cases = read_cases(Path(__file__).with_name(f"{name}.txt"))
         self._declared += (self.claim, *(case.claim for case in self._own_cases))
-        self.properties[rule.name] = self.claim
-        if instead_of:  # it redefines a majority, so failures about majorities are reported under its name
+        self.properties[name] = self.claim
+        if twist.instead_of:  # it redefines a majority, so failures about majorities get its name
             self.properties |= dict.fromkeys(ABOUT_MAJORITIES, self.claim)
-        self.observer = partial(Observer, (*(one for one in RULES if one not in instead_of), rule))
+        self.observer = partial(Observer, twist.rules)
 
     def stage(self, code: Any, begin: str, *, silent: bool = False) -> CoreStage:
         return WholeCoreStage(code, begin, silent=silent, observer=self.observer)
@@ -154,9 +149,7 @@ class _WitnessedCore(TwistedCore):
         return (command for command in super().draw(rng, stage) if command != never)
 
 
-weighted_votes = TwistedCore(
-    twisted_rules.weighted_votes, WeightedVotes, (leader_has_majority, committed_is_on_majority)
-)
-witness = _WitnessedCore(twisted_rules.witness, Witness)
-terms_in_turn = TwistedCore(twisted_rules.terms_in_turn, TermsInTurn)
-backup_fields = TwistedCore(twisted_rules.backup_fields, BackupFields)
+weighted_votes = TwistedCore("weighted_votes", WeightedVotes)
+witness = _WitnessedCore("witness", Witness)
+terms_in_turn = TwistedCore("terms_in_turn", TermsInTurn)
+backup_fields = TwistedCore("backup_fields", BackupFields)

@@ -14,6 +14,7 @@ from functools import partial
 from itertools import groupby
 from random import Random
 
+from raftkv.lab.invariants.twists import twist_of
 from raftkv.lab.rafttest.cluster import CoreMaker, NotLive
 from raftkv.lab.rafttest.playback import Playback
 from raftkv.lab.rafttest.script import Setup
@@ -74,8 +75,11 @@ def run_schedule(
 ) -> tuple[Result, Sequence[str]]:
     """Call ``play`` on a new cluster of bare cores. Return the result and the executed commands.
 
-    ``first`` is the schedule's first command, which creates the cluster.
+    ``first`` is the schedule's first command, which creates the cluster. Raises ConfigError if that is too
+    small for the core's twist.
     """
+    if twist := twist_of(make):
+        twist.check_size(Setup.parse(first).size)
     begun = time.perf_counter()
     result = Result(seed=0)
     playback: Playback | None = None  # stays None if the cluster cannot be created

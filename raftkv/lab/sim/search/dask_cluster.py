@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 
 import raftkv
 from raftkv.errors import ConfigError
-from raftkv.lab.cores.loader import core_named
+from raftkv.lab.cores.loader import COURSE_RECORD, core_named, recorded_twist
 from raftkv.lab.sim.search.campaign import Job, WorkerRefused
 from raftkv.lab.user_classes import LIBRARIES, import_beside
 from raftkv.platform.console import pip_install
@@ -129,7 +129,10 @@ def _files_of(core: str) -> dict[str, bytes]:
         import_beside(Path(place))
         data = Path(place).read_bytes()
         imported = _modules_reached(list(_imports(data, package="")), own_package="")
-        return {f"{CORE_DIRECTORY}/{Path(place).name}": data, **imported}
+        files = {f"{CORE_DIRECTORY}/{Path(place).name}": data, **imported}
+        if recorded_twist(core):
+            files[f"{CORE_DIRECTORY}/{COURSE_RECORD}"] = Path(place).with_name(COURSE_RECORD).read_bytes()
+        return files
     return _modules_reached([place], own_package=_top_level(place))
 
 
@@ -204,7 +207,7 @@ def _run_on_worker(code: UserCode, run: Callable[..., Any], job: Job, *arguments
         for name, data in code.files.items():
             Path(directory, name).parent.mkdir(parents=True, exist_ok=True)
             Path(directory, name).write_bytes(data)
-            if name.startswith(CORE_DIRECTORY):  # the file that --core names: point the job at this copy
+            if name.startswith(CORE_DIRECTORY) and name.endswith(".py"):  # point --core at this copy
                 _, _, class_name = job.core.rpartition(":")
                 job = job._replace(core=f"{Path(directory, name)}:{class_name}")
         top_level_modules = {name.partition("/")[0].removesuffix(".py") for name in code.files}

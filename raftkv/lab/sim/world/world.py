@@ -30,7 +30,8 @@ from raftkv.errors import (
     StorageError,
 )
 from raftkv.lab.invariants.ledger import Step
-from raftkv.lab.invariants.rules import Observer, RuleViolated
+from raftkv.lab.invariants.rules import Observer, Rule, RuleViolated
+from raftkv.lab.invariants.twists import rules_of
 from raftkv.lab.sim.failure import CheckFailed, FactFields
 from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.sim.world.calls import NO_METADATA, ApiCall, ClientStream, Metadata
@@ -114,8 +115,8 @@ MAX_LEARNERS = 100
 class _Invariants(Observer):
     """Publishes each step of a core, and checks the invariants. That has taken ``seconds`` so far."""
 
-    def __init__(self, events: Listener) -> None:
-        super().__init__()
+    def __init__(self, rules: tuple[Rule, ...], events: Listener) -> None:
+        super().__init__(rules)
         self.seconds = 0.0
         self._events = events
 
@@ -142,7 +143,7 @@ class World:
         self.network.conditions = scenario.network
         self.network.serve = self._serve_snapshot
         self.network.answer = self._answer
-        self.observer = _Invariants(self.events)
+        self.observer = _Invariants(rules_of(make), self.events)
         self.members: dict[int, Member] = {}
         self.marks: Counter[str] = Counter()  # how often each event and fault occurred
         self.coverage: Counter[str] = Counter()  # see ``hit``

@@ -1,15 +1,41 @@
-"""The invariants of the twists, in the form of ``raftkv.lab.invariants.rules``.
+"""The invariants of the twists of exercise 14. A *twist* is a variant of Raft with one changed rule.
 
-The standard invariants also hold under a twist, except those that ``twists.py`` replaces.
+``learn check``, the playground and the simulator all take a twist's invariants from ``TWISTS``.
 """
 
 # ruff: noqa: D401 (the docstring of an invariant states the invariant)
 
+from typing import NamedTuple
+
+from raftkv.errors import ConfigError
 from raftkv.lab.invariants.ledger import Ledger, Received, Step
-from raftkv.lab.invariants.rules import committed_is_on_majority, leader_has_majority, rule
+from raftkv.lab.invariants.rules import RULES, Rule, committed_is_on_majority, leader_has_majority, rule
 from raftkv.lab.invariants.triggers import ALL, ELECTED, NEW_COMMIT, VOTE
 from raftkv.raft.messages import AppendEntries, AppendEntriesReply, Message
 from raftkv.raft.types import LogView, Role
+
+WITNESS_CLUSTER_SIZE = 3
+"""The smallest cluster in which the members other than a witness are a majority."""
+
+
+class Twist(NamedTuple):
+    """A twist's own invariant, and the standard ones that it breaks on purpose."""
+
+    rule: Rule
+    instead_of: tuple[Rule, ...] = ()
+    has_witness: bool = False
+
+    @property
+    def rules(self) -> tuple[Rule, ...]:
+        """All invariants that hold under the twist."""
+        return *(one for one in RULES if one not in self.instead_of), self.rule
+
+    def check_size(self, members: int) -> None:
+        """Raise ConfigError if a cluster of correct cores of this size may never elect a leader."""
+        if self.has_witness and members < WITNESS_CLUSTER_SIZE:
+            raise ConfigError(
+                f"the twist {self.rule.name} needs at least {WITNESS_CLUSTER_SIZE} members, not {members}"
+            )
 
 
 @rule("twist of §3.4", ELECTED | NEW_COMMIT, whole_cluster=True)
@@ -52,20 +78,26 @@ def backup_fields(step: Step, ledger: Ledger) -> str | None:
     match step.event.message:
         case AppendEntries() as request if request.term == step.after.term:
             # A follower may delete the entries that its hint is about. ``spec.py`` checks such hints.
-            return None if ledger.members[step.node_id].truncated else _wrong_refusal(step, request)
+            has_deleted = ledger.members[step.node_id].truncated_by is step.event
+            return None if has_deleted else _wrong_refusal(step, request)
         case AppendEntriesReply() as refusal if not refusal.success and refusal.hint_index:
-            return _wrong_next(step, refusal)
+            return _wrong_next(step, refusal) if refusal.term == step.after.term else None
     return None
 
 
 def _wrong_refusal(step: Step, request: AppendEntries) -> str | None:
     """Describe a rejection of ``request`` whose hint is not the conflicting term and its first index."""
-    expected = first_of_term(step.after.log, request.prev_index)
-    for message in _messages_of(step):
-        if isinstance(message, AppendEntriesReply) and not message.success:
-            hint = message.hint_index, message.hint_term
-            if message.index == request.prev_index and hint != expected:
-                return f"it rejects prevLogIndex {message.index} with the hint {hint}; expected {expected}"
+    replies = [
+        message
+        for message in _messages_of(step)
+        if isinstance(message, AppendEntriesReply) and message.target == request.source
+    ]
+    # The replies before the last one answer earlier requests of a batch, when the log may have been another.
+    if not replies or (reply := replies[-1]).success or reply.index != request.prev_index:
+        return None
+    hint, expected = (reply.hint_index, reply.hint_term), first_of_term(step.after.log, reply.index)
+    if hint != expected:
+        return f"it rejects prevLogIndex {reply.index} with the hint {hint}; expected {expected}"
     return None
 
 
@@ -98,7 +130,9 @@ def _wrong_next(step: Step, refusal: AppendEntriesReply) -> str | None:
         for message in _messages_of(step)
         if isinstance(message, AppendEntries) and message.target == peer
     ]
-    if tried and expected not in tried:
+    # What it has sent may belong to earlier calls of a batch, with the retry still to come.
+    will_retry = step.after.peers[peer].next_index - 1 == expected
+    if tried and expected not in tried and not will_retry:
         return f"it retries n{peer} with prevLogIndex {tried[0]}; expected {expected}"
     return None
 
@@ -111,3 +145,24 @@ def _messages_of(step: Step) -> list[Message]:
     written = [ready.write for ready in step.effects if ready.write is not None]
     immediate = [message for ready in step.effects for message in ready.messages]
     return [*immediate, *(message for write in written for message in write.after)]
+
+
+TWISTS = {
+    twist.rule.name: twist
+    for twist in (
+        Twist(weighted_votes, instead_of=(leader_has_majority, committed_is_on_majority)),
+        Twist(witness, has_witness=True),
+        Twist(terms_in_turn),
+        Twist(backup_fields),
+    )
+}
+
+
+def twist_of(make: object) -> Twist | None:
+    """Return the twist that a factory's cores implement, if any. ``core_named`` marks the factory with it."""
+    return TWISTS.get(getattr(make, "twist", ""))
+
+
+def rules_of(make: object) -> tuple[Rule, ...]:
+    """Return the invariants that a factory's cores must keep."""
+    return twist.rules if (twist := twist_of(make)) else RULES
