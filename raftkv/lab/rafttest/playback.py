@@ -8,6 +8,8 @@ moving a single clock under lease reads. That makes it safe to shrink a schedule
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from raftkv.lab.invariants.rules import Observer
+from raftkv.lab.invariants.twists import rules_of
 from raftkv.lab.rafttest.cluster import CoreMaker, Impossible, parts_of
 from raftkv.lab.rafttest.schedules import Schedule
 from raftkv.lab.rafttest.script import ATTRIBUTES, Setup, link, member
@@ -58,6 +60,7 @@ class Playback(Schedule):
             seed=setup.seed,
             lease_reads=setup.lease_reads and Part.LEASE_READS in parts,
             parts=parts,
+            observer=lambda: Observer(rules_of(make)),
         )
         self.verbs["limit"] = self._limit
         # A member may have a reason not to campaign; ``settle`` checks liveness.

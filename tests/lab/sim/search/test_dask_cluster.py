@@ -13,6 +13,7 @@ from raftkv.lab.sim.search import dask_cluster
 from raftkv.lab.sim.search.campaign import InlineExecutor, Job, WorkerRefused, run_seeds
 from raftkv.lab.sim.search.dask_cluster import cluster_executor
 from tests.lab.sim.search.options import FAST
+from tests.lab.sim.twisted import STANDARD, marked
 
 pytestmark = [pytest.mark.slow, pytest.mark.extra]
 
@@ -99,6 +100,11 @@ def test_the_users_files_are_tested_as_they_are_now(address, home, layout):
     assert check.startswith("rule "), check
     write(home, files, is_faulty=False)
     assert checks(address, place) == [""]
+
+
+def test_a_worker_checks_the_twist_of_an_answer(address, home):
+    marked("terms_in_turn", home, STANDARD)
+    assert checks(address, "ex14_cluster.py") == ["rule terms_in_turn"]
 
 
 def test_a_file_that_was_not_sent_is_refused(address, home):
