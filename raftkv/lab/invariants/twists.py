@@ -51,7 +51,8 @@ def weighted_votes(step: Step, ledger: Ledger) -> str | None:
 def witness(step: Step, ledger: Ledger) -> str | None:
     """The last voter is a witness: it votes and stores the log, but never starts an election."""
     after = step.after
-    if after.node_id == after.configuration.voters[-1] and after.role is not Role.FOLLOWER:
+    is_witness = after.node_id in after.configuration.voters[-1:]  # a member that joins knows no voters
+    if is_witness and after.role is not Role.FOLLOWER:
         return f"the witness is {after.role.value} in term {after.term}"
     return None
 

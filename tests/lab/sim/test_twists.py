@@ -66,6 +66,12 @@ def test_only_a_witness_needs_other_members(script, tmp_path, capsys):
     assert "script.txt: the twist witness needs at least 3 members, not 1" in capsys.readouterr().err
 
 
+@pytest.mark.parametrize("twist", SIMULATED)
+def test_a_member_that_knows_no_voters_violates_no_twist(twist, tmp_path):
+    script = "# raftkv scenario 1\nat 3 add n4 voter\nheal at 9 with n1 n2 n3\n"
+    assert replay(script, marked(twist, tmp_path)) == 0
+
+
 def test_a_twist_with_other_majorities_is_refused(tmp_path, capsys):
     assert main(["sim", "replay", "1", "--core", marked("weighted_votes", tmp_path)]) == 2
     assert "changes what a majority is" in capsys.readouterr().err
