@@ -178,7 +178,7 @@ def _success_lines(lesson: Lesson, file: Path, effort: Effort) -> Iterator[str]:
     yield f"compare with the reference solution: {command_hint(f'learn solution {lesson.number}')}"
     if any(isinstance(check, CoreRules) for check in checks_of(lesson).values()):
         core = f"--core {quote(f'{file}:MyRaft')}"
-        if not lesson.twist:  # the simulator expects a leader whenever standard Raft would elect one
+        if not lesson.twist:  # the simulator refuses some twists
             yield f"run it in the simulator: {command_hint(f'sim run --seeds 0..3 {core}')}"
         yield f"run it in a real cluster: {command_hint(f'up {core}')}"
     if lesson.number + 1 in lessons():
