@@ -113,6 +113,8 @@ class Symptom(NamedTuple):
     model: str = ""
     operations: tuple[Operation, ...] = ()
     claim: str = ""
+    transactions: Sequence[Operation] = ()
+    """All transactions of the history, if it has any, in the order of their calls."""
 
 
 class Facts(TypedDict, total=False):

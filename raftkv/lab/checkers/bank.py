@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
-from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.history import Operation, Outcome, returned
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict, one_of_each
 
 
@@ -43,7 +43,7 @@ def check_bank(
     if not names and not total:
         return Verdict(Validity.UNKNOWN, 0, "no read saw an account")
     anomalies: list[Anomaly] = []
-    for read in reads:
+    for read in sorted(reads, key=returned):
         balances = _balances(read)
         anomalies += _other_accounts(read, balances, names)
         if not negative_balances:
@@ -74,7 +74,7 @@ def _balances(read: Operation) -> dict[str, int | None]:
 
 
 def _wrong(name: str, read: Operation, problem: str) -> WrongRead:
-    times = f"called at {read.call} and answered at {read.returned}"
+    times = f"called at {round(read.call, 6)} and answered at {round(returned(read), 6)}"
     found = WrongRead(name, f"the read of process {read.process}, {times}, {problem}", (read,))
     found.problem = problem
     return found

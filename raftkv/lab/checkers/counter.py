@@ -121,7 +121,7 @@ def _decide(history: Sequence[Operation], initial: int) -> Verdict:
             low = initial + acknowledged.positive + bounds.called.negative
             high = initial + acknowledged.negative + bounds.called.positive
             if operation.output is None and operation.call > has_value_from:
-                text = f"process {operation.process} read null (called at {operation.call})"
+                text = f"process {operation.process} read null (called at {round(operation.call, 6)})"
                 anomalies.append(Anomaly("lost", f"{text}, but there was a value", (operation,)))
             else:
                 anomalies += _faults(operation, (low, high), floor, seen if only_grows else None)
@@ -138,7 +138,7 @@ def _faults(read: Operation, bounds: tuple[int, int], floor: int, seen: Operatio
     None.
     """
     value: Any = read.output or 0
-    times = f"called at {read.call}, answered at {read.returned}"
+    times = f"called at {round(read.call, 6)}, answered at {round(returned(read), 6)}"
     who = f"process {read.process} read {show(read.output)} ({times})"
     low, high = bounds
     if not low <= value <= high:
@@ -147,7 +147,8 @@ def _faults(read: Operation, bounds: tuple[int, int], floor: int, seen: Operatio
     if seen is not None and value < floor:
         text = (
             f"{who}, but process {seen.process} had already read {show(seen.output)} "
-            f"(answered at {seen.returned}), so with later additions the counter was at least {floor}"
+            f"(answered at {round(returned(seen), 6)}), "
+            f"so with later additions the counter was at least {floor}"
         )
         return [Anomaly("non-monotonic", text, (read, seen))]
     return []

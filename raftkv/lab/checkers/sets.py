@@ -103,7 +103,7 @@ def _describe(operation: Operation) -> str:
 
 def _duplicated(found: _Set) -> Iterator[Anomaly]:
     """Yield the first read that has an element twice."""
-    for read in found.reads:
+    for read in sorted(found.reads, key=lambda read: returned(read.operation)):
         output: Any = read.operation.output or ()
         if len(output) > len(read.elements):
             twice = next(one for one, count in Counter(output).items() if count > 1)
@@ -168,8 +168,7 @@ def _first_witnesses(found: _Set) -> dict[Hashable, Operation]:
     witnesses += found.reads
     known: dict[Hashable, Operation] = {}
     for operation, elements in sorted(witnesses, key=lambda witness: returned(witness.operation)):
-        for element in elements:
-            known.setdefault(element, operation)
+        known.update(dict.fromkeys(elements.difference(known), operation))
     return known
 
 

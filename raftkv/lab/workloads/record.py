@@ -7,6 +7,7 @@ from random import Random
 from typing import Any, Generic, TypeVar
 
 from raftkv.errors import ConfigError, RaftKvError
+from raftkv.lab.checkers.elle.transactions import is_transaction, transaction_words
 from raftkv.lab.checkers.formats.reader import is_null_read
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.verdict import Validity, Verdict
@@ -47,6 +48,9 @@ def unpadded(value: Any) -> Any:
 
 def operation_text(operation: Operation) -> str:
     """Return an operation for a report: its client, request, response and outcome."""
+    if is_transaction(operation):
+        words = transaction_words(operation, {})
+        return f"{client_name(operation.process)}: {words} ({operation.outcome.value})"
     request = " ".join(plain(one) for one in unpadded(operation.input) if one is not None)
     response = "" if operation.output is None else f" -> {plain(unpadded(operation.output))}"
     if is_null_read(operation):

@@ -115,6 +115,20 @@ def test_a_long_history_of_many_clients_gets_a_short_certificate(name, flaw):
     assert len(found.answers) <= 3 and "earlier ones" not in found.claim
 
 
+def test_registers_that_go_wrong_together_take_one_long_check_each_and_one_more(monkeypatch):
+    history = flawed_history("cas-register", "loses writes", seed=1, length=2400, clients=12)
+    suspects = check(history, MODELS["cas-register"]).refused
+    expected, sizes, decide = certificate_of("cas-register", history).wrong, [], certificate.decide
+
+    def counting(prefix, *arguments, **options):
+        sizes.append(sum(one.outcome is Outcome.OK for one in prefix))
+        return decide(prefix, *arguments, **options)
+
+    monkeypatch.setattr(certificate, "decide", counting)
+    assert find_certificate(Records(history, {}, []), "cas-register", suspects).wrong == expected
+    assert sum(size > certificate.NEAR_ANSWERS for size in sizes) == 3 + 1
+
+
 def test_a_wrong_refusal_is_followed_by_the_first_answer_that_saw_its_value():
     write = Operation(1, 0, 1, ("write", "k", 1))
     refusal = Operation(2, 2, 3, ("cas", "k", 1, 2), False)

@@ -7,7 +7,7 @@ from typing import Any
 
 from raftkv.lab.chaos.clients.generators import Request
 from raftkv.lab.chaos.record import ClientOperation
-from raftkv.lab.checkers.certificate import find_certificate
+from raftkv.lab.checkers.certificate import Certificate, find_certificate
 from raftkv.lab.checkers.formats.history_jsonl import event_type, write_events
 from raftkv.lab.checkers.formats.records import Records
 from raftkv.lab.checkers.history import Operation, Outcome
@@ -153,10 +153,11 @@ def check_registers(calls: Sequence[Call]) -> Finding:
         key: check([one.operation() for one in on_key], CasRegister()) for key, on_key in by_key.items()
     }
     if invalid := [key for key, verdict in verdicts.items() if verdict.validity is Validity.INVALID]:
-        verdict = _explained({one.operation(): one for key in invalid for one in by_key[key]}, verdicts)
-    else:
-        valid = Verdict(Validity.VALID, sum(one.steps for one in verdicts.values()))
-        verdict = next((one for one in verdicts.values() if one.validity is Validity.UNKNOWN), valid)
+        on_invalid = {one.operation(): one for key in invalid for one in by_key[key]}
+        verdict, certificate = _explained(on_invalid, verdicts)
+        return Finding(CasRegister.name, verdict, len(calls), certificate)
+    valid = Verdict(Validity.VALID, sum(one.steps for one in verdicts.values()))
+    verdict = next((one for one in verdicts.values() if one.validity is Validity.UNKNOWN), valid)
     return Finding(CasRegister.name, verdict, len(calls))
 
 
@@ -166,13 +167,16 @@ def is_plainly_invalid(calls: Sequence[Call]) -> bool:
     return verdict.validity is Validity.INVALID
 
 
-def _explained(calls: Mapping[Operation, Call], verdicts: Mapping[Any, Verdict]) -> Verdict:
+def _explained(
+    calls: Mapping[Operation, Call], verdicts: Mapping[Any, Verdict]
+) -> tuple[Verdict, Certificate | None]:
     """Return the verdict on the key with the first wrong answer. ``calls`` are those on the invalid keys."""
     keys = [one.key for one in calls]
-    if (certificate := find_certificate(Records(list(calls), {}, keys), CasRegister.name)) is None:
-        return verdicts[keys[0]]
+    suspects = [one for verdict in verdicts.values() for one in verdict.refused]
+    if (certificate := find_certificate(Records(list(calls), {}, keys), CasRegister.name, suspects)) is None:
+        return verdicts[keys[0]], None
     wrong, others = certificate.wrong, [f"  {calls[one]}" for one in certificate.others]
     lines = [str(calls[wrong]), *(["other requests on that key:", *others] if others else [])]
     anomaly = Anomaly("first wrong answer", "\n".join(lines), (wrong,))
     reason = f"the replies for key {wrong.key} are not linearizable"
-    return verdicts[wrong.key]._replace(reason=reason, refused=(wrong,), anomalies=(anomaly,))
+    return verdicts[wrong.key]._replace(reason=reason, refused=(wrong,), anomalies=(anomaly,)), certificate

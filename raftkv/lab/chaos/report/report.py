@@ -19,9 +19,10 @@ from raftkv.lab.checkers.formats.sources import read_text
 from raftkv.lab.checkers.history import NamedProcess, Operation
 from raftkv.lab.checkers.picture.page import anomaly_picture, evidence, first_wrong_answer
 from raftkv.lab.checkers.picture.svg import tag
+from raftkv.lab.checkers.prefixes import of_wrong_answer
 from raftkv.lab.checkers.registry import MODELS, report_text
 from raftkv.lab.checkers.report import CheckOptions
-from raftkv.lab.checkers.verdict import Validity, smallest_first
+from raftkv.lab.checkers.verdict import Anomaly, Validity, smallest_first
 from raftkv.lab.junit import Case, suite
 from raftkv.lab.workloads.port import Finding
 from raftkv.lab.workloads.record import client_name, unpadded
@@ -78,17 +79,19 @@ def _case(finding: Finding, record: Record) -> Case:
 def _history_picture(directory: Path, record: Record) -> str:
     """Return a section with the story's operations, and the checkers' pictures.
 
-    Those are the anomalies of transactions, and the picture of ``history check --html`` for the story's
-    history or else the first invalid one. A certificate needs no further picture.
+    Those are the anomalies of transactions, and that of the story's wrong answer. A run without such a story
+    gets the picture of ``history check --html`` for its first invalid history.
     """
     symptom, picture = record.symptom, ""
     verdicts = {one.model: one.verdict for one in record.findings if one.verdict.validity is Validity.INVALID}
-    models = list(verdicts)
+    models = [one for one in verdicts if one not in TRANSACTIONAL]
     if symptom and symptom.operations:
         *others, wrong = map(_as_drawn, symptom.operations)
         picture = first_wrong_answer(wrong, others, symptom.claim)
-        models = [] if symptom.claim else [symptom.model]
-    for model in (one for one in models if one not in TRANSACTIONAL):
+        if symptom.model in models and not symptom.claim:
+            picture += "".join(map(_drawn, of_wrong_answer(verdicts[symptom.model])))
+        models = []
+    for model in models:
         report, file = record.report, directory / f"{HISTORY}{model}.jsonl"
         if report is None and model in MODELS and file.is_file():
             report = report_text(read_text(file), file.name, CheckOptions(explain=True), model)
@@ -97,8 +100,12 @@ def _history_picture(directory: Path, record: Record) -> str:
             break
     for verdict in (verdicts[model] for model in TRANSACTIONAL if model in verdicts):
         anomalies = verdict.anomalies[:1] if verdict.refused else smallest_first(verdict.anomalies)
-        picture += "".join(anomaly_picture(one.converted(_as_drawn)) for one in anomalies)
+        picture += "".join(map(_drawn, anomalies))
     return tag("section", picture, id="history", aria_label="The invalid history") if picture else ""
+
+
+def _drawn(anomaly: Anomaly) -> str:
+    return anomaly_picture(anomaly.converted(_as_drawn))
 
 
 def _as_drawn(one: Operation) -> Operation:

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from raftkv.lab.chaos.checks.coverage import speaks_etcd
 from raftkv.lab.chaos.interface import UNFINISHED, FaultRecord, NodeState
 from raftkv.lab.chaos.log_excerpt import log_excerpt
-from raftkv.lab.chaos.record import ClientOperation, Record, RunVerdict, Sample
+from raftkv.lab.chaos.record import ClientOperation, Record, RunVerdict, Sample, Symptom
 from raftkv.lab.chaos.report.page import FORMAT
 from raftkv.lab.chaos.report.requests import request_of
 from raftkv.lab.chaos.report.run_dir import DIAGRAM, HISTORY, MESSAGES
@@ -22,12 +22,14 @@ from raftkv.lab.chaos.report.wording import (
     other_notes,
     reached_lines,
     reasons,
+    refused_lines,
     rule_lines,
     run_title,
     shown_violation,
     story_lines,
     warning_lines,
 )
+from raftkv.lab.checkers.elle.transactions import transaction_words
 from raftkv.lab.checkers.etcd.lock import Hold, holds_of
 from raftkv.lab.checkers.formats.runs_jsonl import read_locks
 from raftkv.lab.checkers.history import Operation
@@ -83,10 +85,9 @@ def document(record: Record, directory: Path) -> dict[str, Any]:
     named: Sequence[Operation] = ()
     if violation := shown_violation(record):
         finding, named = violation
-        context = violation_context(
-            record.operations, finding, named, is_story=bool(record.symptom and record.symptom.operations)
-        )
-    remarks = [*reasons(record), *other_notes(record), *reached_lines(record), *step_lines(record)]
+        story = record.symptom if record.symptom and record.symptom.operations else None
+        context = violation_context(record.operations, finding, named, story)
+    remarks = [*reasons(record), *other_notes(record)]
     if facts["workload"] in NOTES:
         remarks.append(NOTES[facts["workload"]])
     end = round(max([work, *(fault.ended for fault in record.faults)]), 3)
@@ -110,6 +111,7 @@ def document(record: Record, directory: Path) -> dict[str, Any]:
         "findings": [_finding(one, record) for one in record.findings],
         "outcomes": FAILED_OPERATIONS,
         "faults": _faults(record),
+        "sequence": " ".join([*reached_lines(record), *step_lines(record)]),
         "series": series(record.operations, end),
         "points": latency_points(record.operations, end),
         "lanes": lanes(record.samples),
@@ -178,7 +180,7 @@ def _finding(finding: Finding, record: Record) -> dict[str, Any]:
     """Return a check's row on the page, with its reason and evidence as one text without repeats."""
     verdict = finding.verdict
     texts = [verdict.reason, *(f"{name}: {text}" for name, text in anomaly_texts(finding, MAX_TEXT_CHARS))]
-    texts += [f"could not be placed: {operation_text(one)}" for one in verdict.refused[:10]]
+    texts += refused_lines(finding)[:10]
     text = "\n".join(dict.fromkeys(one for one in texts if one))
     return {
         "model": check_title(finding.model),
@@ -308,22 +310,27 @@ def violation_context(
     operations: Sequence[ClientOperation],
     finding: Finding,
     named: tuple[Operation, ...],
-    *,
-    is_story: bool = False,
+    story: Symptom | None = None,
 ) -> dict[str, Any]:
     """Return the client operations around those that a finding names. A story has its wrong one last."""
     calls = [one.call for one in named]
     ends = [one.returned for one in named if one.returned is not None and one.returned < float("inf")]
     begin, end = min(calls) - CONTEXT_SECONDS, max([*calls, *ends]) + CONTEXT_SECONDS
-    near = [one for one in operations if one.call <= end and (one.returned or one.call) >= begin]
+    around = [one for one in operations if one.call <= end and (one.returned or one.call) >= begin]
     last_call = max(calls)
     requests = [request_of(operations, one) for one in named[:MAX_OPERATIONS]]
-    cited, wrong = set(requests), set(requests[-1:] if is_story else requests)
-    near.sort(key=lambda one: (one not in cited, abs(one.call - last_call)))
+    cited, wrong = set(requests), set(requests[-1:] if story else requests)
+    near = sorted(around, key=lambda one: (one not in cited, abs(one.call - last_call)))
     near = sorted(near[:MAX_OPERATIONS], key=lambda one: one.call)  # the named ones, and the closest others
     clients = {client_name(one.process) for one in near}
     rows = sorted(clients, key=lambda name: int(name.removeprefix("c")))
     earliest = min([begin, *(one.call for one in near)])
+    by_client = {row: [one for one in around if client_name(one.process) == row] for row in rows}
+    transactions = {
+        request_of(by_client.get(client_name(one.process), ()), one): one
+        for one in (story.transactions if story else ())
+        if earliest <= one.call <= end
+    }
     is_truncated = len(near) >= MAX_OPERATIONS
     return {
         "title": f"{check_title(finding.model)}: operations around the violation",
@@ -331,19 +338,25 @@ def violation_context(
         "begin": near[0].call if is_truncated else round(earliest, 6),
         "end": round(end, 6),
         "rows": rows,
-        "operations": [_near(one, rows, is_wrong=one in wrong) | {"named": one in cited} for one in near],
+        "operations": [
+            _near(one, rows, transactions.get(one), is_wrong=one in wrong) | {"named": one in cited}
+            for one in near
+        ],
     }
 
 
-def _near(done: ClientOperation, rows: Sequence[str], *, is_wrong: bool) -> dict[str, Any]:
+def _near(
+    done: ClientOperation, rows: Sequence[str], transaction: Operation | None, *, is_wrong: bool
+) -> dict[str, Any]:
     """Return an operation near a violation as the page draws it. ``rows`` has the clients' names."""
     answer = f" -> {done.answer}" if done.answer else ""
+    words = transaction_words(transaction, {}) if transaction else f"{done.words}{answer}"
     error = f" ({done.error})" if done.error else ""
     return {
         "row": rows.index(client_name(done.process)),
         "call": round(done.call, 6),
         "returned": None if done.returned is None else round(done.returned, 6),
-        "text": f"{done.words}{answer}{error}, at {done.node}",
+        "text": f"{words}{error}, at {done.node}",
         "outcome": done.outcome,
         "wrong": is_wrong,
     }

@@ -234,4 +234,4 @@ def step_lines(record: Record) -> Iterator[str]:
     if further := steps[MAX_STEPS:]:
         names.append(f"and {len(further)} more")
     if names:
-        yield f"the steps of the fault sequence in that time: {', '.join(names)}"
+        yield f"The failure happened during these steps of the sequence: {', '.join(names)}."

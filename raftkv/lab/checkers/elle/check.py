@@ -11,6 +11,7 @@ A level is satisfied only once ``witness`` has verified such an order.
 
 import re
 from collections.abc import Collection, Hashable, Iterable, Sequence
+from contextlib import suppress
 from functools import cached_property
 from typing import NamedTuple
 
@@ -76,21 +77,28 @@ def check_rw_register(
 
 
 def find_anomalies(
-    history: Iterable[Operation],
+    history: Sequence[Operation],
     verb: str,
     initial: Hashable = None,
     *,
     writes_follow_reads: bool = False,
     max_steps: int | None = None,
+    only: Level | None = None,
 ) -> Isolation:
     """Return the anomalies of a history, and the isolation levels that remain undecided.
 
     ``verb`` is ``APPEND`` for lists and ``WRITE`` for registers. ``max_steps`` is the budget for each level
     that needs a search. With ``writes_follow_reads``, a write of a register follows the version that its
-    transaction read, even below snapshot isolation.
+    transaction read, even below snapshot isolation. To look for the anomalies of ``only`` one level takes far
+    less time, and leaves the others undecided.
     """
     analysis = _Analysis(history, verb, initial, writes_follow_reads=writes_follow_reads)
-    return analysis.decide(max_steps)
+    budget = max_steps or MAX_STEPS + STEPS_PER_TRANSACTION * len(history)
+    if only:
+        analysis.refute(only, budget)
+    else:
+        analysis.decide(budget)
+    return analysis.result()
 
 
 class _Analysis:
@@ -116,27 +124,35 @@ class _Analysis:
         self._proofs: dict[str, tuple[WriteOrderSearch, Conflict]] = {}
         """Anomaly name -> the search that found no order of the writes, and its final conflict."""
 
-    def decide(self, max_steps: int | None) -> Isolation:
+    def decide(self, budget: int) -> None:
         """Decide for each isolation level whether the history satisfies it.
 
         A level is satisfied if there is a witness: an order of the transactions that the level allows. The
         strongest level comes first, because its witness also settles the weaker ones.
         """
-        transactions = self._transactions
-        budget = max_steps or MAX_STEPS + STEPS_PER_TRANSACTION * len(transactions.operations)
         strict, *weaker = reversed(LEVELS.values())
         if self._is_open(strict):
-            self._search(strict, budget)
+            self._verify(strict, self._search(strict, budget))
         if strict not in self._satisfied:
             self._report_cycles()
         for level in weaker:
             if not self._is_open(level):
                 continue
             if level.has_snapshots:
-                self._search(level, budget)
+                self._verify(level, self._search(level, budget))
             else:
                 self._sort(level)
-        # Each search that proved that no order exists becomes an anomaly.
+
+    def refute(self, level: Level, budget: int) -> None:
+        """Look for anomalies that a level forbids. An order that it allows is not verified."""
+        if not self._is_open(level):
+            return
+        if not level.has_snapshots or self._search(level, budget).has_known_cycle:
+            self._report_cycles()
+
+    def result(self) -> Isolation:
+        """Return what is known. Each search that proved that no order exists becomes an anomaly."""
+        transactions = self._transactions
         for name, (search, proof) in self._proofs.items():
             transactions.anomalies[name] = Explanation(transactions, self._order).of_search(
                 name, search, proof
@@ -152,29 +168,29 @@ class _Analysis:
         is_satisfied = any(stronger.implies(level) for stronger in self._satisfied)
         return not is_violated and not is_satisfied
 
-    def _search(self, level: Level, budget: int) -> None:
-        """Decide a level of snapshot isolation or above, by searching the possible orders of the writes.
+    def _search(self, level: Level, budget: int) -> WriteOrderSearch:
+        """Search the possible orders of the writes, for a level of snapshot isolation or above.
 
-        If an order is found and passes a replay, the level is satisfied. A proof that none exists goes into
-        ``_proofs``. If the budget runs out, the level stays undecided.
+        A proof that none exists goes into ``_proofs``. If the budget runs out, the level stays undecided.
         """
-        operations = self._transactions.operations
-        search = WriteOrderSearch(operations, self._graph, self._versions, level, budget)
+        search = WriteOrderSearch(self._transactions.operations, self._graph, self._versions, level, budget)
+        proof = None
         # A cycle that holds under every order needs no search; ``_report_cycles`` reports those.
-        if search.has_known_cycle:
-            return
-        try:
-            proof = search.run()
-        except BudgetSpent:
-            return
-        finally:
-            self._steps += search.steps
+        if not search.has_known_cycle:
+            with suppress(BudgetSpent):
+                proof = search.run()
+        self._steps += search.steps
         if proof is not None:
             name = (NO_SERIAL_ORDER if level.is_serial else NO_SNAPSHOT_ORDER) + SUFFIXES[level.order]
             # Forget the earlier proofs that rule out no level beyond those of this one.
             self._proofs = {old: kept for old, kept in self._proofs.items() if _adds_levels(old, [name])}
             self._proofs[name] = search, proof
-        elif is_witness(operations, search.events(self._took_part), level, self._initial):
+        return search
+
+    def _verify(self, level: Level, search: WriteOrderSearch) -> None:
+        """Mark a level as satisfied if its search has found an order, and that order passes a replay."""
+        operations = self._transactions.operations
+        if search.has_order and is_witness(operations, search.events(self._took_part), level, self._initial):
             self._satisfied.append(level)
 
     def _sort(self, level: Level) -> None:

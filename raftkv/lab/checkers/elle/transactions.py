@@ -11,9 +11,9 @@ from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, 
 from itertools import groupby
 from typing import Any, NamedTuple
 
-from raftkv.lab.checkers.history import NEVER, HistoryError, Operation, Outcome, returned
+from raftkv.lab.checkers.history import HistoryError, Operation, Outcome, returned
 from raftkv.lab.checkers.values import show, show_name
-from raftkv.lab.checkers.verdict import Anomaly, output_of
+from raftkv.lab.checkers.verdict import Anomaly
 
 APPEND, WRITE = "append", "write"
 
@@ -251,24 +251,6 @@ def participants(transactions: Transactions) -> list[bool]:
     return took_part
 
 
-def read_before_their_call(history: Sequence[Operation]) -> list[Operation]:
-    """Return the transactions with a write that a read had returned before they were called."""
-    first_seen: dict[tuple[Hashable, Hashable], float] = {}
-    for one in sorted(history, key=returned):
-        for verb, key, value in output_of(one) if one.outcome is Outcome.OK else ():
-            if verb == "r":
-                for element in value if isinstance(value, tuple) else (value,):
-                    first_seen.setdefault((key, element), returned(one))
-    return [
-        one
-        for one in history
-        if any(
-            verb != "r" and first_seen.get((key, element), NEVER) < one.call
-            for verb, key, element in requested_steps(one)
-        )
-    ]
-
-
 def anomaly(
     name: str, sentences: Sequence[str], operations: Sequence[Operation], cited: Cited
 ) -> TransactionAnomaly:
@@ -290,11 +272,21 @@ class Labels:
         return self.by_number.setdefault(number, f"T{len(self.by_number) + 1}")
 
 
-def describe_transaction(operation: Operation, cited: Cited) -> str:
-    """Format a transaction for a report."""
+def is_transaction(operation: Operation) -> bool:
+    """Return whether an operation is a transaction on lists or registers. Others have more arguments."""
+    return operation.name == "txn" and len(operation.input) == 2
+
+
+def transaction_words(operation: Operation, cited: Cited) -> str:
+    """Format a transaction's steps, with the results of its reads if it succeeded."""
     answered = operation.outcome is Outcome.OK
     steps: Any = operation.output if answered else requested_steps(operation)
-    words = describe_steps(steps, cited, answered=answered)
+    return describe_steps(steps, cited, answered=answered)
+
+
+def describe_transaction(operation: Operation, cited: Cited) -> str:
+    """Format a transaction for a report."""
+    words, answered = transaction_words(operation, cited), operation.outcome is Outcome.OK
     end = f"answered at {round(returned(operation), 6)}" if answered else "never answered"
     if operation.outcome is Outcome.FAIL:
         end = "failed"

@@ -83,6 +83,8 @@ class WriteOrderSearch:
         self._place = self._first_order()
         """Node -> its position in the topological order."""
         self.has_known_cycle = _UNPLACED in self._place
+        self.has_order = False
+        """Whether ``run`` has succeeded."""
         self._predecessors: list[list[int]] = []
         self._chosen: dict[int, list[tuple[int, _Made]]] = {}
         """Node -> its successors by the choices in force, each with that choice."""
@@ -110,6 +112,7 @@ class WriteOrderSearch:
                     continue  # a guess in this round has repaired it
                 if (proof := self._guess(choice)) is not None:
                     return proof
+        self.has_order = True
         return None
 
     def events(self, took_part: Sequence[bool]) -> list[int]:

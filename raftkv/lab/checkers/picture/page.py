@@ -11,7 +11,7 @@ from raftkv.lab.checkers.elle.transactions import TransactionAnomaly, describe_t
 from raftkv.lab.checkers.history import Operation, Outcome, returned
 from raftkv.lab.checkers.picture.svg import BLUE, RED, box, figure, shortened, tag, text, width_of
 from raftkv.lab.checkers.picture.timeline import PictureTimeline, label
-from raftkv.lab.checkers.prefixes import PREFIX_MODELS
+from raftkv.lab.checkers.prefixes import PREFIX_MODELS, of_wrong_answer
 from raftkv.lab.checkers.report import Report
 from raftkv.lab.checkers.verdict import Anomaly, Validity, smallest_first
 
@@ -83,9 +83,10 @@ def evidence(report: Report) -> str:
             return ""
         return text("h2", title) + PictureTimeline(shown, order={}, wrong=()).draw(title)
     if verdict.anomalies and verdict.refused:
-        (first, *others), [wrong] = verdict.anomalies, verdict.refused
+        own, [wrong] = of_wrong_answer(verdict), verdict.refused
+        others = verdict.anomalies[len(own) :]
         heading = f"The first wrong answer: process {wrong.process}: {_sentence_label(wrong)}"
-        parts = [text("p", heading), anomaly_picture(first, report.history)]
+        parts = [text("p", heading), *(anomaly_picture(one, report.history) for one in own)]
         parts += [text("p", "Elsewhere in the history:")] if others else []
         return "".join([*parts, *(anomaly_picture(one, report.history) for one in others)])
     if verdict.anomalies:
@@ -108,7 +109,7 @@ def first_wrong_answer(wrong: Operation, others: Sequence[Operation], claim: str
     return (
         text("h2", title)
         + text("p", f"Process {wrong.process}: {_sentence_label(wrong)}")
-        + timeline.draw(title, max(1, min(MAX_SCALE, CLOSE_UP_WIDTH / timeline.width)))
+        + timeline.draw(title)
         + text("p", f"{legend} {claim[0].upper()}{claim[1:]}." if claim else legend)
     )
 

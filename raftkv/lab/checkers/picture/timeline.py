@@ -6,6 +6,7 @@ The horizontal axis keeps the order of events but not their distances, so that e
 from collections.abc import Mapping, Sequence
 from math import inf
 
+from raftkv.lab.checkers.elle.transactions import is_transaction, transaction_words
 from raftkv.lab.checkers.history import Operation, Outcome, returned
 from raftkv.lab.checkers.picture.svg import (
     AMBER,
@@ -24,21 +25,20 @@ from raftkv.lab.checkers.values import show, show_name
 ROW, BAR, STEP = 42, 22, 12
 """Pixels: the height of a row and of a bar, and the least distance between two events."""
 
-MAX_LABEL_CHARS = 36
+MAX_LABEL_CHARS, MAX_TRANSACTION_CHARS = 36, 120
 _CALL, _POINT, _RETURN = range(3)
 
 
 def label(operation: Operation) -> str:
     """Return an operation's request and result."""
-    name, *arguments = operation.input
-    answered = operation.outcome is Outcome.OK
-    if name == "txn" and len(arguments) == 1:  # on lists or registers; its output repeats its steps
-        [steps] = arguments
-        return f"txn {show(operation.output if answered else steps)}"
     request = " ".join(show_name(one) for one in operation.input if one is not None)
-    if not answered:
+    if is_transaction(operation):
+        request = transaction_words(operation, {})
+    if operation.outcome is not Outcome.OK:
         return f"{request} ({'failed' if operation.outcome is Outcome.FAIL else 'indeterminate'})"
-    has_result = operation.output is not None or name in ("read", "get")
+    if is_transaction(operation):  # its words have the results
+        return request
+    has_result = operation.output is not None or operation.name in ("read", "get")
     return f"{request} → {show(operation.output)}" if has_result else request
 
 
@@ -163,4 +163,6 @@ class PictureTimeline:
 
 
 def _short_label(operation: Operation) -> str:
-    return shortened(label(operation), MAX_LABEL_CHARS)
+    return shortened(
+        label(operation), MAX_TRANSACTION_CHARS if is_transaction(operation) else MAX_LABEL_CHARS
+    )

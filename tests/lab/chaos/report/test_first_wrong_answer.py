@@ -1,6 +1,7 @@
 """The story of each model's first wrong answer, and the lines around it, on small written histories."""
 
 import json
+import re
 from random import Random
 
 import pytest
@@ -25,6 +26,7 @@ from tests.lab.chaos.records import a_record, a_stale_read_record, operations
 from tests.lab.chaos.systems.maelstrom.runs import page_data
 
 FAILED, UNKNOWN = Outcome.FAIL, Outcome.UNKNOWN
+SEQUENCE = "The run made some faults in quick sequence, to force changes of leader"
 KILL = FaultRecord("kill-one", "kill", ("n1",), "kill -9 of n1", 1.5, 1.8)
 
 
@@ -240,6 +242,49 @@ def test_the_evidence_on_a_set_blames_the_read_that_the_story_blames(last, check
     assert anomaly.text.startswith("the read of process c3")
 
 
+LATER_ANOMALIES = {
+    "set": [call(1, 1, "add", 7), call(2, 2, "read", None, []), call(3, 3, "read", None, [8, 8])],
+    "counter": [call(1, 1, "add", 4), call(2, 2, "read", None, 0), call(3, 3, "read")],
+    "bank": [
+        call(1, 1, "read", None, {"a": 5, "b": 5}),
+        call(3, 1.5, "read", None, {"a": -1, "b": 5}, until=3),
+        call(2, 2, "read", None, {"a": 2, "b": 5}),
+    ],
+    "mutex": [
+        call(1, 1, "acquire", 1, True, until=1.5),
+        call(2, 1.1, "acquire", 2, True, until=2.01),
+        call(3, 1.2, "acquire", 3, True, until=3),
+    ],
+}
+"""In each of these, the first wrong answer is that to c2 at 2.01 s, and c3 gets another one later."""
+
+
+@pytest.mark.parametrize("model", LATER_ANOMALIES)
+def test_every_output_names_the_storys_wrong_answer(model, check, tmp_path, capsys):
+    record = check(model, LATER_ANOMALIES[model])
+    assert record.symptom.end == 2.01
+    finding = json.loads((tmp_path / "report.json").read_text())["findings"][0]
+    assert [(one["process"], one["returned"]) for one in finding["refused"]] == [(2, 2.01)]
+    evidence = "\n".join(wording.evidence_lines(record.findings[0], record))
+    assert "c2" in evidence and "c3" not in evidence
+    assert model == "mutex" or "answered at 2.01" in evidence
+    picture = (tmp_path / "report.html").read_text().partition('<section id="history"')[2]
+    assert "c3" not in picture.partition("</section>")[0]
+    command = ["history", "check", str(tmp_path / f"history-{model}.jsonl")]
+    main([*command, "--json"])
+    assert [one["process"] for one in json.loads(capsys.readouterr().out)["refused"]] == ["c2"]
+    main(command)
+    assert re.search("(first wrong answer:|could not be placed:)\\s+process c2", capsys.readouterr().out)
+
+
+def test_the_page_shows_transactions_in_words(check, tmp_path):
+    check("list-append", [txn(3, 1.5, ("r", "y", [])), *STORIES["list-append: stale"][0][:2]])
+    page, data = (tmp_path / "report.html").read_text(), page_data(tmp_path / "report.html")
+    assert ">append 1 to x</text>" in page and "txn [" not in page and "could not be placed" not in page
+    drawn = [one["text"] for one in data["wrong"]["operations"]]
+    assert drawn == ["append 1 to x, at n1", "read y [], at n3", "read x [], at n2"]
+
+
 def test_a_history_without_a_read_is_not_said_to_need_more_steps(check):
     reasons = check("list-append", [txn(1, 1, ("append", "k", 1))]).reasons
     assert reasons[-1].endswith("nothing to check: no read succeeded")
@@ -416,7 +461,7 @@ def test_beyond_its_bound_the_search_says_that_it_did_not_finish(check, monkeypa
 
 
 def test_an_error_in_the_search_leaves_the_verdict_and_a_pass_needs_no_search(check, monkeypatch):
-    monkeypatch.setattr(symptom, "shortest_invalid_prefix", None)
+    monkeypatch.setattr(symptom, "wrong_prefix", None)
     assert "notes" not in check("set", [LOST[0], call(2, 3, "read", None, [7])]).facts
     record = check("set", LOST)
     assert record.verdict is RunVerdict.FAILED
@@ -433,14 +478,14 @@ def test_the_smallest_anomaly_comes_first_and_none_breaks_off():
 @pytest.mark.parametrize(
     ("facts", "has_roles", "verdict", "lines"),
     [
-        ({}, True, "passed", ["counted in the sequences: leaders deposed: 2"]),
+        ({}, True, "passed", [f"{SEQUENCE}. Result: leaders deposed: 2."]),
         ({}, False, "passed", []),
         ({"reached": {"leaders deposed": 0}}, True, "failed", []),
         (
             {"leaders": [{"time": 1, "node": "n1", "term": 0}]},
             False,
             "passed",
-            ["counted in the sequences, which guess who leads: leaders deposed: 2"],
+            [f"{SEQUENCE} (the harness had to guess which node was the leader). Result: leaders deposed: 2."],
         ),
     ],
 )
@@ -518,6 +563,7 @@ def test_history_check_names_the_storys_wrong_transaction(model, check, tmp_path
     text, page = capsys.readouterr().out, (tmp_path / "why.html").read_text()
     assert "the first wrong answer: process c3" in text and "The first wrong answer: process c3" in page
     assert text.index("read x") < text.index("elsewhere in the history") < text.index("read z")
+    page = re.sub("<details>.*?</details>", "", page, flags=re.DOTALL)  # the surrounding operations
     assert page.index("read x") < page.index("Elsewhere in the history") < page.index("read z")
 
 

@@ -23,6 +23,7 @@ from raftkv.lab.chaos.systems.maelstrom import diagram, journal
 from raftkv.lab.checkers.history import HistoryError, Outcome
 from raftkv.lab.invariants.rules import RuleViolated, Violation, one_vote_a_term
 from raftkv.lab.member import CoreHooks
+from raftkv.lab.workloads.timing import certificate_of
 from tests.lab.chaos.nemesis.virtual_nodes import virtual_run
 from tests.lab.chaos.records import a_failed_record, a_record, a_stale_read_record
 from tests.lab.chaos.systems.maelstrom.runs import page_data
@@ -55,7 +56,7 @@ def test_figure_8_is_told_in_order_in_the_summary_the_report_and_a_recheck(run, 
     ]
     assert re.search(".*".join(parts), " ".join(told)), told
     assert len(told) <= 14
-    assert "Figure 8" in " ".join(page_data(tmp_path / "report.html")["reasons"])
+    assert "Figure 8" in page_data(tmp_path / "report.html")["sequence"]
     assert "§" not in " ".join(told)  # only a broken rule cites the paper
     on_page = [f"  {line}" for line in page_data(tmp_path / "report.html")["story"]]
     assert on_page[0].startswith("  broken rule (paper §5.4.2)")
@@ -134,6 +135,11 @@ def test_a_keys_only_write_is_listed_even_without_a_reply():
         read(3.0, 3.1),
     ]
     assert "write key 1 value 7 -> no reply" in check_registers(calls).verdict.anomalies[0].text
+
+
+def test_the_story_takes_the_certificate_that_the_check_has_found():
+    finding = check_registers([Call(1, "n1", {"type": "read", "key": 1}, 1.0, 1.1, Outcome.OK, 7, "")])
+    assert certificate_of(finding, histories={}).wrong == finding.verdict.refused[0]
 
 
 def test_a_run_that_ends_early_does_not_blame_an_operation_that_had_no_chance(run):

@@ -14,6 +14,7 @@ The data is a JSON document. Times are seconds since the clients started, and la
       "outcomes": "why failed operations are no violation",
       "faults": [{"kind", "targets", "detail", "begun", "ended", "effects", "error",
                   "during", "after", "covered"}, ...],  acknowledged operations, and whether they suffice
+      "sequence": "what the sequence of faults did",    optional
       "series": [{"name", "ok", "fail", "unknown", "p50", "p99", "max"}, ...],   one value or null per second
       "points": [[call, latency or null, outcome, kind], ...],                   optional
       "lanes": [{"name", "stretches": [[begin, end, role, term], ...]}, ...],    term 0: not known

@@ -58,6 +58,7 @@ at("story").textContent = (run.story ?? []).join("\n");
 at("story-section").hidden = !run.story?.length;
 pairs("facts", run.facts);
 at("outcomes").textContent = run.outcomes ?? "";
+at("sequence").textContent = run.sequence ?? "";
 pairs("commands", run.commands);
 for (const file of run.files ?? []) {
   const line = html("p");
