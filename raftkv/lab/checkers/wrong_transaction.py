@@ -26,10 +26,13 @@ def first_wrong_transaction(
     suspects: Iterable[Operation],
     check: Callable[[list[Operation]], Verdict | None],
     explain: Callable[[list[Operation]], Verdict],
+    *,
+    since: float,
 ) -> Prefix | None:
     """Return the first wrong answer, the part that it makes invalid, and the verdict of ``explain`` on that.
 
-    ``suspects`` are the transactions of the whole history's anomalies. Return None if no part is invalid.
+    ``suspects`` are the transactions of the whole history's anomalies. No reply before ``since`` has a share
+    in any anomaly. Return None if no part is invalid.
     """
 
     def check_prefix(history: Sequence[Operation], prefix: list[Operation]) -> Verdict | None:
@@ -47,7 +50,8 @@ def first_wrong_transaction(
         found = search_prefixes(part, partial(check_prefix, part), suspects=last, tries_whole_first=True)
         if found:
             earlier = bisect_left(replies, returned(found.last), key=returned)
-            if start == 0 and earlier <= end:  # the part has all earlier replies
+            has_all_that_matter = start == 0 or returned(replies[start - 1]) < since
+            if has_all_that_matter and earlier <= end:
                 break
             if size and start + size // 2 <= earlier <= end:  # otherwise more anomalies probably precede it
                 before = until(operations, returned(replies[earlier - 1]))

@@ -12,9 +12,10 @@ from raftkv.lab.checkers.report import CheckOptions
 from tests.examples import scaled
 
 MODELS = ("list-append", "rw-register")
+LEVELS = (STRICT, "serializable", "snapshot-isolation", "read-committed")
 
 
-def flawed_history(model, random, length, flawed, flaws=("stale", "lost", "failed")):
+def flawed_history(model, random, length, flawed, flaws):
     """Return overlapping transactions on a few keys at a time. Those at the ``flawed`` places go wrong."""
     states, history = [{}], []
     for number in range(length):
@@ -52,12 +53,15 @@ def verdict_on(history, model, level=STRICT):
 
 def search(history, model, verdict, level=STRICT):
     records = Records(history, {"consistency": level}, [])
-    return event_checks.shortest_invalid_prefix(records, model, suspects_of(verdict))
+    return event_checks.shortest_invalid_prefix(records, model, suspects_of(verdict), known=verdict.anomalies)
 
 
-@pytest.mark.parametrize("level", [STRICT, "serializable", "snapshot-isolation", "read-committed"])
+@pytest.mark.parametrize(
+    ("level", "flaws"),
+    [(STRICT, ["stale"]), *((level, ["stale", "lost", "failed"]) for level in LEVELS)],
+)
 @pytest.mark.parametrize("model", MODELS)
-def test_the_wrong_answer_ends_the_shortest_invalid_prefix(model, level, monkeypatch):
+def test_the_wrong_answer_ends_the_shortest_invalid_prefix(model, level, flaws, monkeypatch):
     monkeypatch.setattr(wrong_transaction, "FIRST_REPLIES", 2)
 
     def is_invalid_at(end):
@@ -66,7 +70,7 @@ def test_the_wrong_answer_ends_the_shortest_invalid_prefix(model, level, monkeyp
 
     searched = 0
     for random in map(Random, range(scaled(12))):
-        history = flawed_history(model, random, 45, random.sample(range(15, 45), 4))
+        history = flawed_history(model, random, 45, random.sample(range(15, 45), 4), flaws)
         if (verdict := verdict_on(history, model, level)).validity is Validity.INVALID:
             found, searched = search(history, model, verdict, level), searched + 1
             ends = sorted(end for end in map(returned, history) if end < NEVER)
@@ -89,5 +93,6 @@ def test_the_search_checks_little_more_than_the_history_once(model, flawed, monk
 
     monkeypatch.setattr(event_checks, "find_anomalies", counting)
     assert abs(search(history, model, verdict).last.call - flawed[0]) < 3
-    assert sum(size for size, _only in sizes) < flawed[0] + 800
+    confirmed = 0 if model == "list-append" else flawed[0]  # for lists, the cycles show where to begin
+    assert sum(size for size, _only in sizes) < confirmed + 800
     assert sum(size for size, only in sizes if only is None) < 200  # all levels take several times as long

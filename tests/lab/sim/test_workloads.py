@@ -15,6 +15,7 @@ from raftkv.lab.sim.search import shrink
 from raftkv.lab.sim.search.generate import PROFILES, generate_scenario
 from raftkv.lab.workloads import NAMES
 from raftkv.lab.workloads.append import AppendWorkload
+from raftkv.lab.workloads.counter import CounterWorkload
 from raftkv.lab.workloads.port import ChangeHistory
 from raftkv.schema.kv import TxnRequest
 from raftkv.server.node.tasks.lessor import Lessor
@@ -163,6 +164,17 @@ def test_leases_that_expire_early_are_caught(monkeypatch: pytest.MonkeyPatch) ->
     start = Lessor._start
     monkeypatch.setattr(Lessor, "_start", lambda self, lease, seconds: start(self, lease, seconds * 0.3))
     assert is_caught("lease")
+
+
+def test_a_failure_of_a_counter_is_dated_by_its_first_wrong_answer() -> None:
+    workload = CounterWorkload(3)
+    writer, reader, late = map(workload.client, range(3))
+    writer.record(("add", 4), 1.0, 1.5, None, Outcome.OK)
+    reader.record(("read",), 2.0, 2.5, 0, Outcome.OK)
+    late.record(("read",), 3.0, 3.5, None, Outcome.OK)
+    [finding] = _blaming_first_wrong_answers(workload, ChangeHistory([]))
+    failure = anomaly_of(finding)
+    assert (failure.check, failure.at, failure.facts.client) == ("out-of-bounds", 2.5, 1)
 
 
 def test_a_failure_of_transactions_is_dated_by_its_first_wrong_answer() -> None:

@@ -47,6 +47,8 @@ class Cycle(NamedTuple):
     severity: int
     numbers: list[int]
     edges: list[Edge]
+    first: int = 0
+    """The lowest node on any cycle of the graph."""
 
 
 def find_cycles(graph: Graph) -> list[Cycle]:
@@ -70,7 +72,8 @@ def find_cycles(graph: Graph) -> list[Cycle]:
             reported = [cycle for node in subgraph for cycle in cycles.get(node, ())]
             if (cycle := _further_cycle(subgraph, order, suffix, reported)) is not None:
                 cycles.setdefault(cycle.numbers[0], []).append(cycle)
-    return [cycle for node in sorted(cycles) for cycle in cycles[node]]
+    first = min(cyclic, default=0)
+    return [cycle._replace(first=first) for node in sorted(cycles) for cycle in cycles[node]]
 
 
 def _further_cycle(component: Subgraph, order: int, suffix: str, reported: list[Cycle]) -> Cycle | None:

@@ -9,7 +9,7 @@ from raftkv.lab.checkers.elle.lists import ListOrder
 from raftkv.lab.checkers.elle.registers import RegisterOrder
 from raftkv.lab.checkers.elle.transactions import Labels, TransactionAnomaly, Transactions, anomaly
 from raftkv.lab.checkers.elle.write_orders import Choice, Conflict, WriteOrderSearch
-from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.history import NEVER, Operation, Outcome
 from raftkv.lab.checkers.values import show, show_name
 from raftkv.lab.checkers.verdict import Anomaly
 
@@ -24,6 +24,8 @@ class CycleAnomaly(TransactionAnomaly):
     """A cycle of transactions. ``reasons[i]`` says why ``operations[i]`` must precede the next one."""
 
     reasons: Sequence[str] = ()
+    since = -NEVER
+    """No transaction that was called before this time is on any cycle."""
 
     @property
     def evidence(self) -> Sequence[Operation]:
@@ -50,7 +52,9 @@ class Explanation:
         plain = self._anomaly(cycle.name, [*reasons, conclusion])
         in_cycle = tuple(self._transactions.operations[number] for number in cycle.numbers)
         explained = CycleAnomaly(cycle.name, plain.text, in_cycle)
-        vars(explained).update(vars(plain), reasons=reasons)
+        vars(explained).update(
+            vars(plain), reasons=reasons, since=self._transactions.operations[cycle.first].call
+        )
         return explained
 
     def of_search(self, name: str, search: WriteOrderSearch, proof: Conflict) -> Anomaly:
