@@ -13,7 +13,7 @@ from raftkv.raft.messages import RequestVoteReply
 from raftkv.schema.kv import KeyValue
 from raftkv.text import files
 from raftkv.text.durations import parse_duration, whole_duration
-from raftkv.text.files import LineReader, TextError, decode, encoding_of_names
+from raftkv.text.files import LineReader, TextError, decode, decode_name
 from raftkv.text.values import plain
 
 LINES = ["name;city", "", "Zoë;Köln €", "last"]
@@ -128,7 +128,7 @@ def test_a_declared_encoding_is_no_guess(first_line, declared, word):
 @pytest.mark.parametrize("name", ["Müller", "é", "张伟", "Иван", "BMW", "GIF89a"])
 @pytest.mark.parametrize("code_page", ["cp437", "cp1252"])
 def test_a_name_in_utf_8_is_never_taken_for_a_code_page(name, code_page):
-    assert encoding_of_names(name.encode(), code_page) in ("utf-8", None)
+    assert decode_name(name.encode(), code_page) == name
 
 
 def test_only_cr_and_lf_end_a_line():

@@ -95,9 +95,9 @@ def decode(data: bytes, name: str = "", warn: Callable[[str], None] = _warn_once
     return text
 
 
-def encoding_of_names(names: bytes, code_page: str) -> str | None:
-    """Return the encoding of files' names, or None if none fits. ``code_page`` is the usual legacy one."""
-    return _detect(names, ("utf-8", code_page))["encoding"]
+def decode_name(name: bytes, code_page: str) -> str:
+    """Return a file's name, which is in UTF-8 or a code page. Bytes that fit neither become escapes."""
+    return name.decode(_detect(name, ("utf-8", code_page))["encoding"] or "utf-8", "backslashreplace")
 
 
 def _plain(text: str) -> str:

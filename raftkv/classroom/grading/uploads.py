@@ -17,7 +17,7 @@ from zipfile import ZIP_DEFLATED, ZIP_STORED, BadZipFile, ZipFile, ZipInfo, is_z
 
 from raftkv.classroom.exercise import lessons
 from raftkv.errors import ConfigError
-from raftkv.text.files import decode, encoding_of_names
+from raftkv.text.files import decode, decode_name
 
 MAX_CHARACTERS = 100_000
 """A longer answer is not graded. A whole core has half as many."""
@@ -130,8 +130,7 @@ def _is_zip(name: str) -> bool:
 
 def _printable(name: str) -> str:
     """Return a file's name as text that reports can hold, also if it is not in the file system's encoding."""
-    data = os.fsencode(name)
-    return data.decode(encoding_of_names(data, "cp1252") or "utf-8", "backslashreplace")
+    return decode_name(os.fsencode(name), "cp1252")
 
 
 def _directory(root: Path, above: Parts) -> Iterator[Upload]:
@@ -195,7 +194,7 @@ def _archive(file: Path | BytesIO, above: Parts) -> list[Upload]:
     uploads = [Upload(above, is_directory=True)] if above else []
     size = 0
     try:
-        with ZipFile(file, metadata_encoding=_encoding_of_members(file)) as archive:
+        with ZipFile(file) as archive:
             for member in archive.infolist():
                 found = _member(archive, member, above, is_inner=is_inner)
                 uploads += found
@@ -209,16 +208,17 @@ def _archive(file: Path | BytesIO, above: Parts) -> list[Upload]:
     return uploads
 
 
-def _encoding_of_members(file: Path | BytesIO) -> str | None:
-    """Return the encoding of those names in an archive that are not marked as UTF-8."""
-    with ZipFile(file) as archive:
-        names = [one.orig_filename for one in archive.infolist() if not one.flag_bits & UTF8_NAME]
-    return encoding_of_names("\n".join(names).encode(ZIP_CODE_PAGE), ZIP_CODE_PAGE)
+def _name_of(member: ZipInfo) -> str:
+    """Return the name of an archive's member. Each can have another encoding."""
+    is_from_extra_field = member.filename != member.orig_filename.replace(os.sep, "/")  # since Python 3.12
+    if member.flag_bits & UTF8_NAME or is_from_extra_field:
+        return member.filename
+    return decode_name(member.filename.encode(ZIP_CODE_PAGE), ZIP_CODE_PAGE)
 
 
 def _member(archive: ZipFile, member: ZipInfo, above: Parts, *, is_inner: bool) -> list[Upload]:
     """Return the upload for a member of an archive: none if it is ignored, and many for a nested archive."""
-    name = member.filename
+    name = _name_of(member)
     names = [part for part in re.split(r"[/\\]", name) if part not in ("", ".", "..")]
     parts = (*above, *names)
     if any(len(part) > MAX_NAME for part in names):

@@ -288,7 +288,8 @@ def test_zip_names_without_the_flag_for_utf_8_are_decoded(encoding, tmp_path):
     source, roster = write(tmp_path, {}, PLAIN, packed=True)
     letter = "ü".encode(encoding)
     placeholder = "Anna M" + "X" * len(letter)
-    archive = zipped({f"{placeholder}ller/{VOTE}": "A"})
+    archive = zipped({f"{placeholder}ller/{VOTE}": "A", "YYbung.txt": ""})
+    archive = archive.replace(b"YYbung", "Übungs".encode("cp437"))
     source.write_bytes(archive.replace(placeholder.encode(), b"Anna M" + letter))
     assert read_class(source, roster).students[0].answers[2].source == "A"
 
