@@ -209,7 +209,7 @@ class External(ProxiedSystem):
         return tuple(self._direct)
 
     async def setup(self) -> None:
-        """Start a proxy for each endpoint. Raises ``ChaosError`` if none responds, or the cluster has data."""
+        """Start a proxy for each endpoint. Raises ``ChaosError`` if none responds, or if there is data."""
         await self._api.open()
         for name, endpoint in self._direct.items():
             port = free_ports(1)[0]

@@ -1,7 +1,7 @@
 """Keeps a run away from an external cluster that holds someone's data.
 
 The workloads delete and overwrite keys, and compact the history. So a run needs a cluster that is empty, or
-that holds only what earlier runs have left. A run ends by writing ``END_KEY``, so any newer key is not theirs.
+that holds only what earlier runs have left. A run ends by writing ``END_KEY``, so any newer key is foreign.
 """
 
 from contextlib import suppress
