@@ -165,6 +165,7 @@ _FIGURE_8_UP_TO_C = (
     ),
 )
 
+# The overwritten entry has index 3, not the paper's 2: a configuration and a no-op precede it.
 _FIGURE_8 = (
     *_FIGURE_8_UP_TO_C,
     ("crash n1; drop n1; restart n5", "(d) n1 crashes before entry 4 reaches anyone, and n5 restarts."),

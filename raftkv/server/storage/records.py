@@ -1,6 +1,7 @@
 """The WAL's binary format: segment headers, batches and records. No I/O.
 
 All integers are unsigned and little-endian. ``docs/reference/formats.md`` specifies the format.
+A release that adds a record type must first start a new segment with a higher format version.
 
 A segment is a header followed by batches. A batch is the result of one write: a 64-byte header and then
 records. The header's checksum covers the checksum of the records and that of the previous header. This chain
