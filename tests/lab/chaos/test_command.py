@@ -16,6 +16,7 @@ import pytest
 from raftkv.cli.main import main
 from raftkv.client import BlockingClient
 from raftkv.lab.chaos.recheck import check_again
+from raftkv.lab.chaos.systems.etcd.used_keys import END_KEY, OWN_NAMES
 from raftkv.lab.cluster import free_ports, launcher
 
 GROUPS = "kill,partition"
@@ -128,7 +129,8 @@ def emptied(urls):
     """The URLs of a running system, without the keys that other tests have left."""
     with BlockingClient(urls) as client:
         client.delete_prefix("")
-    return urls
+        yield urls
+        client.delete_prefix("")  # or a lease could expire during another test, and add a revision
 
 
 def test_an_external_cluster_with_someones_keys_is_left_unchanged(emptied, capsys):
@@ -142,6 +144,25 @@ def test_an_external_cluster_with_someones_keys_is_left_unchanged(emptied, capsy
             assert client.get("recipe").value == b"mine"
             assert client.delete("recipe").revision == revision + 1
             assert main(command) in (0, 7)
+
+
+def test_a_key_that_someone_wrote_during_an_external_run_is_not_the_runs_own(emptied, capsys):
+    with BlockingClient(emptied) as client:
+        client.put("recipe", "mine")
+        client.put(END_KEY, "")
+    assert main(["chaos", "run", "--system", "external", "--endpoints", ",".join(emptied)]) == 1
+    assert "holds keys, such as recipe" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("urls", [pytest.param("raftkv", marks=pytest.mark.e2e)], indirect=True)
+def test_the_keys_of_every_workload_count_as_a_runs_own(emptied):
+    command = ["chaos", "run", "--system", "external", "--endpoints", ",".join(emptied), "--faults", "none"]
+    with BlockingClient(emptied) as client:
+        for workload in ("mixed", "unfenced"):
+            main([*command, "--workload", workload, "--time", "1s", "--clients", "12"])  # unfenced may fail
+        keys = [one.key for one in client.get_prefix("").kvs]
+    assert {b"probe", END_KEY} <= set(keys)
+    assert [key for key in keys if not OWN_NAMES.fullmatch(key)] == []
 
 
 def test_external_cluster_is_tested_at_its_endpoints(

@@ -2,8 +2,10 @@
 
 The workloads delete and overwrite keys, and compact the history. So a run needs a cluster that is empty, or
 that holds only what earlier runs have left. A run ends by writing ``END_KEY``, so any newer key is foreign.
+An older one is foreign if no workload uses its name: someone wrote it during a run.
 """
 
+import re
 from contextlib import suppress
 
 from raftkv.errors import RaftKvError
@@ -15,6 +17,11 @@ from raftkv.text.values import plain
 END_KEY = b"~raftkv-chaos-run-ended"
 """No workload's prefix covers this key."""
 
+OWN_NAMES = re.compile(
+    rb"[abkrtw]-?\d+|n|probe|s|s/\d+|w/end|(lock|unfenced|election)(/[0-9a-f]+|-data)|" + re.escape(END_KEY)
+)
+"""Matches the keys that a run writes."""
+
 
 async def refuse_foreign_keys(api: AdminClient, url: str) -> None:
     """Raise ``ChaosError`` unless all keys were left by earlier runs."""
@@ -22,7 +29,9 @@ async def refuse_foreign_keys(api: AdminClient, url: str) -> None:
         ends = await api.read(url, RangeRequest(key=END_KEY))
         since = ends[0].mod_revision + 1 if ends else 0
         newer = RangeRequest(key=b"\0", range_end=b"\0", limit=1, keys_only=True, min_mod_revision=since)
-        foreign = await api.read(url, newer)
+        if not (foreign := await api.read(url, newer)):
+            older = await api.read(url, RangeRequest(key=b"\0", range_end=b"\0", keys_only=True))
+            foreign = [one for one in older if not OWN_NAMES.fullmatch(one.key)]
     except RaftKvError as error:
         raise ChaosError(f"the keys of {url} cannot be read: {error}") from error
     if foreign:
