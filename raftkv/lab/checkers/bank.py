@@ -28,10 +28,10 @@ def check_bank(
 ) -> Verdict:
     """Check each successful read against the total, and each balance against zero.
 
-    ``total`` and ``accounts`` default to those of the first read that saw an account. The verdict is
+    ``total`` and ``accounts`` default to those of the first reply with an account. The verdict is
     ``UNKNOWN`` if no read succeeded. Its steps count balances. ``formats.records`` describes the operations.
     """
-    reads = [one for one in history if one.name == "read" and one.outcome is Outcome.OK]
+    reads = sorted((one for one in history if one.name == "read" and one.outcome is Outcome.OK), key=returned)
     if not reads:
         return Verdict(Validity.UNKNOWN, 0, "no read was answered")
     first_seen = next((balances for balances in map(_balances, reads) if balances), {})
@@ -43,7 +43,7 @@ def check_bank(
     if not names and not total:
         return Verdict(Validity.UNKNOWN, 0, "no read saw an account")
     anomalies: list[Anomaly] = []
-    for read in sorted(reads, key=returned):
+    for read in reads:
         balances = _balances(read)
         anomalies += _other_accounts(read, balances, names)
         if not negative_balances:

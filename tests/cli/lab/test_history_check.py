@@ -201,3 +201,47 @@ def test_reading_nil_after_a_write_is_invalid_even_with_initial_nil(tmp_path: Pa
     assert run("--initial", "nil", str(file)) == 0
     file.write_text(as_edn(*done("write", 1), *done("read", None)))
     assert (run(str(file)), run("--initial", "nil", str(file))) == (1, 1)
+
+
+def checked(tmp_path, capsys, model, events, *words):
+    """Return the JSON report on a history of ``(process, type, f, value, time)`` events."""
+    file = tmp_path / "history.jsonl"
+    lines = (
+        json.dumps(dict(zip(("process", "type", "f", "value", "time"), one, strict=True))) for one in events
+    )
+    file.write_text("\n".join(lines))
+    assert run(str(file), "--json", *words, model=model) == 1
+    return json.loads(capsys.readouterr().out)
+
+
+@pytest.mark.parametrize("wrong", [1, 2])
+def test_of_two_replies_at_one_time_the_wrong_one_is_named(wrong, tmp_path, capsys):
+    events = [(process, "invoke", "read", None, 0) for process in (1, 2)]
+    events += [(process, "ok", "read", 9 if process == wrong else 0, 2) for process in (2, 1)]
+    report = checked(tmp_path, capsys, "counter", events, "--order", "time")
+    assert [one["process"] for one in report["refused"]] == [wrong]
+
+
+def test_the_read_that_gives_a_banks_total_is_not_the_wrong_answer(tmp_path, capsys):
+    events = [(1, "invoke", "read", None, 0), (2, "invoke", "read", None, 1)]
+    events += [(2, "ok", "read", {"a": 9}, 2), (1, "ok", "read", {"a": 10}, 3)]
+    report = checked(tmp_path, capsys, "bank", events)
+    assert [one["process"] for one in report["refused"]] == [1]
+    assert "saw a total of 10 instead of 9" in report["anomalies"][0]["text"]
+
+
+def test_no_reported_anomaly_rules_out_a_level_that_is_called_satisfied(tmp_path, capsys):
+    transactions = [
+        (0, "invoke", [["append", 0, 1]]),
+        (1, "invoke", [["append", 0, 2], ["r", 0, None], ["append", 0, 3]]),
+        (0, "ok", [["append", 0, 1]]),
+        (0, "invoke", [["append", 0, 4], ["append", 0, 5]]),
+        (1, "ok", [["append", 0, 2], ["r", 0, [1, 2, 4]], ["append", 0, 3]]),
+        (0, "ok", [["append", 0, 4], ["append", 0, 5]]),
+        (0, "invoke", [["append", 0, 8], ["r", 0, None]]),
+        (0, "ok", [["append", 0, 8], ["r", 0, [1, 4, 5, 8]]]),
+    ]
+    events = [(process, kind, "txn", steps, time) for time, (process, kind, steps) in enumerate(transactions)]
+    report = checked(tmp_path, capsys, "list-append", events, "--consistency", "strong-read-uncommitted")
+    assert "read-uncommitted" in report["satisfies"]
+    assert "G0" not in report["anomaly_types"]
