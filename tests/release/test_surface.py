@@ -9,7 +9,7 @@ import raftkv.client
 from raftkv.raft.core import Raft
 from tests.release import DOCUMENTED, surface
 
-BROKEN_ON_PURPOSE = ("raftkv sim mutants --searches", "raftkv.lab.checkers:Examined")
+BROKEN_ON_PURPOSE = ()
 """Entries of the record that no longer hold. The changelog has the upgrade step for each."""
 
 
@@ -27,9 +27,7 @@ def test_python_names_parameters_and_overridable_methods():
 
 
 def test_subcommands_flags_defaults_and_typed_names():
-    commands = released("commands")
-    commands["raftkv grade --out"]["choices"].remove("classroom")  # on purpose; see the changelog
-    assert list(surface.command_breaks(commands, surface.describe_commands())) == []
+    assert list(surface.command_breaks(released("commands"), surface.describe_commands())) == []
 
 
 @pytest.mark.e2e
