@@ -43,6 +43,7 @@ MAX_NAMED_KEYS = 5
 
 
 _EXAMPLE = 'each line must be like {"key": "a", "value": "b"}'
+_FROM_ETCD = '{key: {base64: .key}, value: {base64: (.value // "")}, lease}'
 
 
 # ---------------------------------------------------------------- export
@@ -156,7 +157,28 @@ def _key_count(header: dict[str, Any]) -> int:
         raise _InvalidRecord('"keys" in the header must be a whole number') from None
 
 
+def _is_from_etcd(record: dict[str, Any]) -> bool:
+    """Return whether a record is a key-value pair in the JSON of etcdctl or of the HTTP API.
+
+    The pairs of ``raftkv get -w json`` are text. They have a number as the revision, and a lease that is not.
+    """
+    revision = record.get("mod_revision", record.get("modRevision"))
+    if revision is None or (isinstance(revision, int) and not isinstance(record.get("lease", 0), int)):
+        return False
+    try:
+        bytes_from_json({"base64": record.get("key")})
+        bytes_from_json({"base64": record.get("value", "")})
+    except ValueError:
+        return False  # someone has decoded it
+    return True
+
+
 def _item(record: dict[str, Any], line: int) -> Item:
+    if _is_from_etcd(record):
+        raise _InvalidRecord(
+            "this is etcd's JSON, in which keys and values are base64; use `raftkv export`, which works "
+            f"with etcd too, or convert the lines with jq -c '{_FROM_ETCD}'"
+        )
     key = _field(record, "key")
     if not key:
         raise _InvalidRecord("the key is empty")

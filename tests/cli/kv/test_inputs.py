@@ -135,6 +135,31 @@ def test_import_overwrites_many_keys_and_large_values(cli, store):
     assert {value[:1] for value in store().values()} == {b"b"}
 
 
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"mod_revision": 2},
+        {"mod_revision": 2, "lease": 7},
+        {"mod_revision": "2", "lease": "7"},
+        {"modRevision": "2"},
+    ],
+    ids=["etcdctl", "etcdctl with a lease", "curl", "grpcurl"],
+)
+def test_import_refuses_the_base64_of_etcds_json(fields, cli, store):
+    code, _, errors = cli("import", "--leased", stdin=json.dumps({"key": "Zm9v", "value": "YmFy", **fields}))
+    assert (code, store()) == (Exit.FAILED, {})
+    assert "line 1: this is etcd's JSON" in errors
+
+
+def test_import_takes_text_that_only_looks_like_the_json_of_etcd(cli, store):
+    cli("put", "Zm9v", "YmFy")
+    (own,) = json.loads(cli("get", "Zm9v", "--json")[1])["kvs"]
+    cli("del", "Zm9v")
+    decoded = {"key": "app/a", "value": "hello", "mod_revision": 2}
+    assert cli("import", stdin=f"{json.dumps(own)}\n{json.dumps(decoded)}")[0] == Exit.OK
+    assert store() == {b"Zm9v": b"YmFy", b"app/a": b"hello"}
+
+
 def test_import_reads_two_exports_in_a_row(cli, store):
     assert cli("import", stdin=EXPORT + EXPORT) == (Exit.OK, "2 keys written, 2 were there already\n", "")
     assert store() == STORED
