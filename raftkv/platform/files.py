@@ -45,15 +45,17 @@ def open_file(path: str | Path, flags: int, mode: int = 0o600) -> int:
 
 
 @contextmanager
-def temporary_file(directory: Path, prefix: str = "", suffix: str = "") -> Iterator[tuple[Path, BinaryIO]]:
-    """Yield the path of a new private file, and the open file. Delete it afterwards, if it still exists.
+def temporary_file(
+    directory: Path, prefix: str = "", suffix: str = "", mode: int = 0o600
+) -> Iterator[tuple[Path, BinaryIO]]:
+    """Yield the path of a new file, and the open file. Delete it afterwards, if it still exists.
 
     Unlike a ``NamedTemporaryFile``, it can be opened by its name on Windows too.
     """
     path = directory / f"{prefix}{os.urandom(8).hex()}{suffix}"  # noqa: TID251
     try:
         # This belongs inside the ``try``: Ctrl-C during the call is raised when the file already exists.
-        descriptor = open_file(path, os.O_RDWR | os.O_CREAT | os.O_EXCL)
+        descriptor = open_file(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, mode)
         with os.fdopen(descriptor, "r+b") as file:
             yield path, file
     finally:
@@ -139,11 +141,10 @@ def replace(source: str | Path, target: str | Path) -> None:
 
 def write_atomically(path: Path, data: bytes, mode: int = 0o600) -> None:
     """Replace a file with a new one, which by default only its owner can read. Nothing is synced."""
-    draft = path.with_name(f"{path.name}.new")
-    draft.unlink(missing_ok=True)
-    with os.fdopen(open_file(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as file:
+    with temporary_file(path.parent, f"{path.name}.", ".new", mode) as (draft, file):
         file.write(data)
-    replace(draft, path)
+        file.close()
+        replace(draft, path)
 
 
 def try_lock(descriptor: int, *, shared: bool = False) -> bool:
@@ -206,3 +207,10 @@ def is_private(status: os.stat_result) -> bool:
 def is_own(status: os.stat_result) -> bool:
     """Return whether a file belongs to this user. True on Windows, where ``stat`` reports no owner."""
     return not hasattr(os, "geteuid") or status.st_uid == os.geteuid()
+
+
+def is_own_directory(path: Path) -> bool:
+    """Return whether a directory, and any link to it, is this user's. On Windows it must be in their home."""
+    if not hasattr(os, "geteuid"):
+        return path.resolve().is_relative_to(Path.home().resolve())
+    return is_own(path.lstat()) and is_own(path.stat())

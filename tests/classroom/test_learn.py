@@ -161,7 +161,8 @@ def test_an_answer_that_runs_out_of_files_is_told_the_cause(limit, workspace):
 
 def test_learn_report_calls_a_stub_unfinished(workspace):
     assert main(["learn", "start", "0"]) == main(["learn", "report"]) == 0
-    row = (workspace / "learn-report.md").read_text(encoding="utf-8").splitlines()[-1]
+    lines = (workspace / "learn-report.md").read_text(encoding="utf-8").splitlines()
+    (row,) = (line for line in lines if line.startswith("| 0."))
     assert row.split(" | ")[1] == "unfinished"
 
 

@@ -25,11 +25,11 @@ from raftkv.lab.chaos.nemesis.catalogue import KINDS, Kind, Lane
 from raftkv.lab.chaos.nemesis.schedule import FaultSchedule
 from raftkv.lab.chaos.options import RunOptions, run_facts
 from raftkv.lab.chaos.record import Record, RunVerdict
-from raftkv.lab.chaos.report.run_dir import make_run_directory
 from raftkv.lab.chaos.run import Run
 from raftkv.lab.chaos.systems.etcd.build import components
 from raftkv.lab.chaos.systems.etcd.cluster import Cluster
 from raftkv.lab.cluster.launcher import raftkv_program
+from raftkv.lab.outputs import make_result_directory
 from tests.e2e.processes import environment
 
 SEGMENT_BYTES = 64 * 1024
@@ -202,7 +202,7 @@ async def run(out, rounds, seed, *, check_rules=False):
     facts = {"clients": parts.clients.count, "kinds": [[kind.name, kind.group] for kind in kinds]}
     chaos = Run(parts._replace(checks=(*parts.checks, Files(system))), Record(run_facts(options) | facts))
     nemesis = Rounds(system, kinds, parts.clients.traffic, seed, rounds=rounds, facts=chaos.record.facts)
-    make_run_directory(out)
+    make_result_directory(out)
     await chaos.run_into(out, chaos.under_faults(nemesis, lambda progress: None))
     return chaos.record, [kind.name for kind in nemesis.missed()]
 

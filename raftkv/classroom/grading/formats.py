@@ -14,7 +14,7 @@ from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.class_page import class_page, projector_page
 from raftkv.classroom.grading.judge import GRADER_PYTHON, Grade, total
 from raftkv.classroom.grading.review import printable, review
-from raftkv.classroom.grading.spreadsheet import SEPARATORS, write_csv
+from raftkv.classroom.grading.spreadsheet import write_csv
 
 WIDTH = 100
 
@@ -177,12 +177,6 @@ def report(grade: Grade) -> str:
     if grade.example and not grade.stopped:
         text += "\n\nThe case that fails:\n" + textwrap.indent("\n".join(grade.example), "  ")
     return text
-
-
-def is_table_header(line: str) -> bool:
-    """Return whether a line is the header of a ``table``, with any separator and quotes of a spreadsheet."""
-    cells = [cell.strip(' "') for cell in re.split(f"[{SEPARATORS}]", line)]
-    return re.fullmatch(r"student,name,(twist,)?(exercise \d+,)+points", ",".join(cells)) is not None
 
 
 def html(grades: Sequence[Grade], *, single: bool, warnings: Sequence[str] = (), note: str = "") -> str:

@@ -23,7 +23,6 @@ from raftkv.lab.chaos.errors import ChaosError, ChaosViolation
 from raftkv.lab.chaos.options import TIMEOUT_SECONDS, RunOptions
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report.report import JUNIT, PAGE
-from raftkv.lab.chaos.report.run_dir import make_run_directory
 from raftkv.lab.chaos.systems.maelstrom.clients import NodeClients
 from raftkv.lab.chaos.systems.maelstrom.history import LIN_KV
 from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
@@ -36,6 +35,7 @@ from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.watchdog import Watchdog
+from raftkv.lab.outputs import make_result_directory
 from raftkv.platform import console
 
 RESULTS = "results.json"
@@ -75,7 +75,7 @@ async def grade(
     stages of its kind, except that one of stage 1 skips nothing.
     """
     parse_command(submission.command)
-    make_run_directory(submission.out)
+    make_result_directory(submission.out)
     chosen = dict(sorted(points.items())) if points else dict.fromkeys(sorted(STAGES), 1)
     loop = asyncio.get_running_loop()
     finished: dict[int, asyncio.Future[Result | None]] = {number: loop.create_future() for number in chosen}
@@ -144,7 +144,7 @@ class Grader:
     async def run(self, number: int) -> Result:
         """Run one stage, and write its directory. An exception of the grader costs only this stage."""
         stage, out = STAGES[number], self._submission.out / f"stage-{number}"
-        make_run_directory(out)
+        make_result_directory(out)
         repeat = command_hint(console.join(self._submission.repeat(number)))
         result = Result(number, stage.title, "passed", repeat=repeat)
         try:

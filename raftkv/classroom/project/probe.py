@@ -18,7 +18,6 @@ from raftkv.classroom.project.situations import Script, Situation
 from raftkv.classroom.project.trial import FIRST_WORKER, Trial
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.errors import ChaosViolation
-from raftkv.lab.chaos.report.run_dir import make_run_directory
 from raftkv.lab.chaos.systems.maelstrom.clients import NodeClients
 from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.protocol import Body, Message, excerpt
@@ -40,6 +39,7 @@ from raftkv.lab.chaos.systems.maelstrom.raft.dialect import (
     end_of,
 )
 from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken, Rule
+from raftkv.lab.outputs import make_result_directory
 
 WRITES = 12
 """The number of writes whose entries the grader later sends as a leader."""
@@ -56,7 +56,7 @@ async def learn_dialect(program: Program, out: Path) -> bool:
 
     Raises ``Undocumented`` or ``NoVerdict``. ``out`` gets the nodes' stderr.
     """
-    make_run_directory(out)
+    make_result_directory(out)
     writes = program.writes.in_pairs(WRITES)
     seen, works = await _watch(program, writes, out)
     _check_form(seen, works=works)

@@ -7,7 +7,6 @@ import json
 import logging
 import posixpath
 import re
-import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from html import escape, unescape
@@ -36,10 +35,11 @@ from raftkv.classroom.site.recording import (
 from raftkv.classroom.site.runtime import chardet_archive, runtime_files
 from raftkv.errors import ConfigError
 from raftkv.lab.invariants.rules import RULES
+from raftkv.lab.outputs import write_generated
 from raftkv.viewer.frame import csp_hash, substitute
 
 ASSETS = "raftkv-site"
-"""The subdirectory that every build replaces. Nothing else is touched, except for ``index.html``."""
+"""The subdirectory with all of the site's files except ``index.html``."""
 
 PAGE_DIRECTORY = Path(__file__).with_name("page")
 
@@ -72,21 +72,13 @@ def write_site(
 
     Raises ConfigError.
     """
-    index = directory / "index.html"
-    assets = directory / ASSETS
     try:
         if directory.exists() and not directory.is_dir():
             raise ConfigError(f"{directory} is not a directory")
-        if index.exists() and ASSETS.encode() not in index.read_bytes():
-            raise ConfigError(f"{index} exists and is not raftkv's; choose another directory")
         files = site_files(
             lessons, read_chapters(chapters), solutions=solutions, pictures=chapters, wheel=wheel
         )
-        if assets.exists():
-            shutil.rmtree(assets)  # an earlier build may have had the solutions
-        for name, data in files.items():
-            (directory / name).parent.mkdir(parents=True, exist_ok=True)
-            (directory / name).write_bytes(data)
+        write_generated(directory, "index.html", files)
     except OSError as error:
         raise ConfigError(f"cannot write the site: {error.filename}: {error.strerror}") from error
     return sum(map(len, files.values()))

@@ -37,8 +37,10 @@ def run(arguments: argparse.Namespace) -> int:
         if not _HOST.fullmatch(host):
             raise ConfigError(f"--host {host}: use a host name or an IP address, without a port")
     directory = Path(arguments.directory)
+    existing = set(map(str, directory.glob("*.pem")))
     made = certs.make(directory, hosts, clients, arguments.days, renews=arguments.renew)
-    lines = [f"created {path}" for path in made] or ["all files exist; --renew reissues the certificates"]
+    lines = [f"{'reissued' if path in existing else 'created'} {path}" for path in made]
+    lines = lines or ["all files exist; --renew reissues the certificates"]
     values = {"folder": str(directory), "made": made}
     print_result(Summary([*lines, USAGE_EXAMPLE.format(directory, clients[0])], values), arguments)
     for warning in _warnings(directory, clients, renews=arguments.renew):

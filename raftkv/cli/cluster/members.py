@@ -79,7 +79,7 @@ def _remove(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     cluster.remove(name)
     names = [other.name for other in cluster.layout.members]
     text = (
-        f"removed {name} and deleted its directory; the members are {', '.join(names)}; "
+        f"removed {name} and deleted its data; the members are {', '.join(names)}; "
         f"add a new one with: {command_hint('add')}"
     )
     return report(arguments, text, member=name, members=names)

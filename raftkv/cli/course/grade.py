@@ -1,16 +1,13 @@
 """``raftkv grade``: grade a class's submissions."""
 
 import argparse
-import os
 import sys
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
 from io import TextIOWrapper
-from itertools import count
 from pathlib import Path
 
 from raftkv.classroom.exercise import lessons
-from raftkv.classroom.grading.formats import FILES, FORMATS, by_student, feedback, html, is_table_header
+from raftkv.classroom.grading.formats import FILES, FORMATS, by_student, feedback, html
 from raftkv.classroom.grading.gradebooks import SYSTEMS, Gradebook, Target
 from raftkv.classroom.grading.judge import (
     Grade,
@@ -27,8 +24,8 @@ from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_stderr
 from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
+from raftkv.lab.outputs import check_result_directory, make_result_directory
 from raftkv.platform import require_unix
-from raftkv.text.files import LineReader, TextError
 
 FEEDBACK_DIRECTORY = "feedback"
 
@@ -46,11 +43,12 @@ def run(arguments: argparse.Namespace) -> int:
         return Exit.OK
     require_unix("the sandbox of grade")
     _check_scale(arguments)
+    if arguments.into:
+        check_result_directory(Path(arguments.into), "--into")  # before the work of grading
     is_import = arguments.out in SYSTEMS  # an import names the absent students itself, with what they get
     students, unmatched, single = read_class(
         source, roster, single=arguments.single, name_absent=not is_import
     )
-    _check_roster_is_kept(arguments)
     exercises = _exercises(arguments.exercise, students)
     warnings = _warn([*unmatched, *(line for one in students for line in file_warnings(one, exercises))])
     if not exercises:
@@ -178,64 +176,17 @@ def _warn(warnings: Iterable[str]) -> list[str]:
     return lines
 
 
-def _result_file(directory: Path, format_name: str) -> Path:
-    return directory / FILES.get(format_name, f"{format_name}.csv")
-
-
-def _check_roster_is_kept(arguments: argparse.Namespace) -> None:
-    """Raise ConfigError if a result would overwrite the roster, which may hold other marks."""
-    if not (arguments.roster and arguments.into):
-        return
-    roster, directory = Path(arguments.roster), Path(arguments.into)
-    for name in (*FORMATS, arguments.out):
-        file = _result_file(directory, name)
-        with suppress(OSError):  # such as a file that does not exist yet
-            if roster.samefile(os.path.realpath(file)):
-                raise ConfigError(
-                    f"--into {directory}: the result {file.name} would overwrite the roster {roster}; "
-                    f"choose another directory"
-                )
-
-
 def _write_all(directory: Path, texts: Mapping[str, str], feedback_files: Mapping[str, str]) -> None:
     """Write the chosen format, all that need no special roster, and the feedback into a directory."""
+    make_result_directory(directory, "--into")
     try:
-        (directory / FEEDBACK_DIRECTORY).mkdir(parents=True, exist_ok=True)
+        (directory / FEEDBACK_DIRECTORY).mkdir()
         for name, text in feedback_files.items():
             (directory / FEEDBACK_DIRECTORY / name).write_text(text, encoding="utf-8")
         for name, text in texts.items():
-            file = _result_file(directory, name)
-            if name == "csv" and _is_foreign_table(file) and not _move_aside(file):
-                continue
-            file.write_text(text, encoding="utf-8")
+            (directory / FILES.get(name, f"{name}.csv")).write_text(text, encoding="utf-8")
     except OSError as error:
         raise ConfigError(f"cannot write to {directory}: {error.strerror}") from None
-
-
-def _is_foreign_table(file: Path) -> bool:
-    """Return whether a file exists, and is neither blank nor known by its header as a result of ``grade``."""
-    if not file.is_file():
-        return False
-    try:
-        with file.open("rb") as stream:
-            header = next(filter(str.strip, LineReader(stream)), "")
-    except (OSError, TextError):
-        return True
-    return bool(header) and not is_table_header(header)
-
-
-def _move_aside(file: Path) -> bool:
-    """Give a teacher's own file an unused name, with a warning. Return whether that was possible."""
-    names = (file.with_stem(f"{file.stem}-kept-{number}") for number in count(1))
-    kept = next(name for name in names if not os.path.lexists(name))
-    problem = f"{file} does not have the header that grade writes"
-    try:
-        file.rename(kept)
-    except OSError as error:
-        _warn([f"{problem}, and cannot be renamed ({error.strerror}); it is unchanged"])
-        return False
-    _warn([f"{problem}, so it is kept as {kept}"])
-    return True
 
 
 def _exercises(wanted: list[int], students: list[Student]) -> list[int]:

@@ -24,6 +24,7 @@ from raftkv.cli.progress import StatusLine
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.invariants.rules import THESIS_SECTIONS
+from raftkv.lab.outputs import write_page
 from raftkv.platform import python
 from raftkv.platform.console import has_display, quote
 
@@ -83,7 +84,7 @@ def _list(desk: Workspace) -> int:
 
 def _report(desk: Workspace) -> int:
     file = Path("learn-report.md")
-    file.write_text(report(desk, list(map(desk.with_twist, lessons().values()))), encoding="utf-8")
+    write_page(file, report(desk, list(map(desk.with_twist, lessons().values()))))
     print(f"wrote {file}")
     return Exit.OK
 
@@ -217,7 +218,7 @@ def _open_page(file: Path, html: str) -> int:
     """Write a page, and open it in the browser if there is a display."""
     import webbrowser  # a slow import
 
-    file.write_text(html, encoding="utf-8")
+    write_page(file, html)
     url = file.resolve().as_uri()
     print(f"wrote {url}", flush=True)
     if sys.stdout.isatty() and has_display():

@@ -14,13 +14,14 @@ from raftkv.classroom.project.results import Result
 from raftkv.classroom.project.stages import STAGES
 from raftkv.cli.args import parse_seconds
 from raftkv.cli.exits import Exit
-from raftkv.cli.lab.chaos import check_junit_path, run_with_cleanup
+from raftkv.cli.lab.chaos import run_with_cleanup
 from raftkv.cli.output import print_stderr, print_verdict
 from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos.report.report import JUNIT
 from raftkv.lab.chaos.report.run_dir import new_run_directory
 from raftkv.lab.cluster.errors import command_hint
+from raftkv.lab.outputs import check_output
 from raftkv.platform import console
 
 
@@ -60,7 +61,7 @@ def _grade(arguments: argparse.Namespace) -> int:
     submission = Submission(
         arguments.node, out, arguments.seed, parse_seconds(arguments.timeout, "--timeout")
     )
-    check_junit_path(arguments.junit)
+    check_output("--junit", arguments.junit, arguments.node.split())
     show = print_stderr if arguments.json else print_verdict
     points = {number: worth for text in arguments.stage for number, worth in parse_stages(text).items()}
     keep_going = arguments.keep_going or bool(points)

@@ -18,7 +18,6 @@ from raftkv.cli.lab.chaos_options import run_options, shared_options
 from raftkv.cli.lab.parser import Default
 from raftkv.cli.output import print_json, print_stderr, print_table, print_verdict
 from raftkv.cli.progress import Progress
-from raftkv.errors import ConfigError
 from raftkv.lab.chaos import matrix
 from raftkv.lab.chaos.checks.coverage import speaks_etcd
 from raftkv.lab.chaos.checks.verdict import checked_operations
@@ -34,7 +33,6 @@ from raftkv.lab.chaos.report.run_dir import (
     DIAGRAM,
     MESSAGES,
     finding_object,
-    make_run_directory,
     new_run_directory,
 )
 from raftkv.lab.chaos.run import CRASHES
@@ -43,6 +41,7 @@ from raftkv.lab.checkers.values import escape_surrogates
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.junit import Case, suite
+from raftkv.lab.outputs import check_output, make_result_directory
 from raftkv.lab.workloads.port import Finding
 from raftkv.platform import console
 from raftkv.platform.network import loop_factory
@@ -109,7 +108,7 @@ def _ignore_handshake_errors(loop: asyncio.AbstractEventLoop, context: dict[str,
 
 def run(arguments: argparse.Namespace) -> int:
     """Run one workload under faults, ``--test-count`` times or until it fails."""
-    check_junit_path(arguments.junit)
+    check_output("--junit", arguments.junit, [arguments.bin, *(arguments.node or "").split()])
     verdicts: list[RunVerdict] = []
     junit_file = _JunitFile(Path(arguments.junit)) if arguments.junit else None
     try:
@@ -177,12 +176,6 @@ def _run_seeds(
             break
 
 
-def check_junit_path(path: str | None) -> None:
-    """Raise ``ConfigError`` if ``--junit`` is given and its directory does not exist."""
-    if path and not Path(path).absolute().parent.is_dir():
-        raise ConfigError(f"--junit {path}: its directory does not exist")
-
-
 class _RunsProgress(Progress):
     """Progress of ``runs`` runs of ``seconds`` each, on stderr. Without a terminal, each update is a line."""
 
@@ -239,7 +232,7 @@ def run_matrix(arguments: argparse.Namespace) -> int:
     ]
     overtime = isinstance(arguments.time, Default) and not arguments.total
     orders = [one._replace(clients=arguments.clients or 0, overtime=overtime) for one in orders]
-    make_run_directory(out)
+    make_result_directory(out)
     with _RunsProgress(len(orders), seconds) as progress:
         results = run_with_cleanup(
             matrix.run_all(orders, progress.show_state, partial(_print_cell, progress))

@@ -26,6 +26,7 @@ from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cores.loader import core_named, recorded_twist
 from raftkv.lab.invariants.twists import TWISTS, WITNESS_CLUSTER_SIZE
+from raftkv.lab.outputs import check_output
 from raftkv.lab.rafttest.cluster import parts_of
 from raftkv.lab.rafttest.schedule_file import MAX_BYTES, format_schedule, is_schedule_file, read_schedule
 from raftkv.lab.sim.report.headline import headline, one_line
@@ -215,6 +216,7 @@ def _as_object(result: Result) -> dict[str, Any]:
 def _replay(arguments: argparse.Namespace) -> int:
     if (arguments.record is None) == (arguments.target is None):
         raise ConfigError("give exactly one of a seed, a script and --record FILE")
+    check_output("--html", arguments.html, [arguments.target, arguments.record])
     if arguments.record is not None:
         return _replay_record(arguments)
     job = _job(arguments)
@@ -316,6 +318,7 @@ def _replay_record(arguments: argparse.Namespace) -> int:
 def _shrink(arguments: argparse.Namespace) -> int:
     from raftkv.lab.sim.search.shrink import Limits, NothingToShrink, Shrunk, script_of, shrink
 
+    check_output("-o", arguments.output, [arguments.target], suffixes=[".py"])
     job = _job(arguments)
     _missing_origin(arguments.target, job)
     limits = Limits(arguments.runs, parse_seconds(arguments.time))

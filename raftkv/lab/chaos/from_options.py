@@ -11,11 +11,11 @@ from raftkv.lab.chaos.nemesis.catalogue import Kind, kinds_for
 from raftkv.lab.chaos.nemesis.schedule import FaultSchedule, seconds_for_sequences
 from raftkv.lab.chaos.options import RunOptions, is_custom, run_facts, workload_title
 from raftkv.lab.chaos.record import Facts, Record
-from raftkv.lab.chaos.report.run_dir import make_run_directory
 from raftkv.lab.chaos.run import Components, Progress, Run
 from raftkv.lab.chaos.systems.etcd import build as etcd
 from raftkv.lab.chaos.systems.maelstrom import run as maelstrom
 from raftkv.lab.chaos.systems.user_class import build as user_class
+from raftkv.lab.outputs import make_result_directory
 from raftkv.lab.workloads.record import MAX_CLIENTS
 
 MAX_NODES = 25
@@ -72,7 +72,7 @@ async def execute(
     if obstacle:
         facts["sequences_off"] = obstacle
     run = Run(parts, Record(run_facts(options) | facts))
-    make_run_directory(options.out)
+    make_result_directory(options.out)
     try:
         await run.run_into(options.out, run.under_faults(schedule, on_progress, overtime=options.overtime))
     except asyncio.CancelledError:

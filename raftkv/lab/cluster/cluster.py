@@ -1,7 +1,6 @@
 """Start, stop, kill and inspect the members of a local cluster."""
 
 import os
-import shutil
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -9,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raftkv.client import OutcomeUnknown
 from raftkv.errors import NoLeader, RaftKvError
-from raftkv.lab.cluster import advice, creation, launcher, processes
+from raftkv.lab.cluster import advice, creation, launcher, processes, removal
 from raftkv.lab.cluster import layout as layouts
 from raftkv.lab.cluster.clients import Clients
 from raftkv.lab.cluster.errors import (
@@ -44,7 +43,6 @@ from raftkv.lab.cluster.status import (
     not_listening,
 )
 from raftkv.lab.faults.spec import TOKEN_VARIABLE
-from raftkv.platform.files import DESKTOP_FILES
 from raftkv.platform.processes import Process, start, wait_until
 from raftkv.platform.signals import uninterrupted
 from raftkv.text.switches import parse_switch
@@ -398,7 +396,7 @@ class LocalCluster:
             return member
 
     def remove(self, name: str) -> None:
-        """Remove a member from the running cluster permanently, and delete its directory."""
+        """Remove a member from the running cluster permanently, and delete its files."""
         with exclusive(self.layout.root):
             self.layout = layouts.load(self.layout.root)
             member = self.layout.member(name)
@@ -449,13 +447,11 @@ class LocalCluster:
             self._drop(member)
 
     def _drop(self, member: MemberPlace) -> None:
-        """Drop a member from the layout and delete its directory."""
+        """Drop a member from the layout and delete its files."""
         members = tuple(other for other in self.layout.members if other != member)
-        directory = self.layout.folder(member)
         have_run = self.layout.have_run - {member.name}
         self._save(self.layout._replace(members=members, changed=True, have_run=have_run))
-        if directory.exists() and not directory.is_symlink():
-            shutil.rmtree(directory)
+        removal.remove_member(self.layout, member)
 
     def _save(self, layout: Layout) -> None:
         layouts.save(layout)
@@ -483,34 +479,18 @@ class LocalCluster:
         root = self.layout.root
         with exclusive(root):
             self.check_stopped(to_delete=True)
-            for member in self.layout.members:
-                directory = self.layout.folder(member)
-                if directory.is_symlink():
-                    raise NotOurs(
-                        f"{directory} is a symbolic link that raftkv did not create; nothing was removed"
-                    )
-            for member in self.layout.members:
-                if self.layout.folder(member).exists():
-                    shutil.rmtree(self.layout.folder(member))
+            removal.remove_cluster(self.layout)
             self.api_server.remove()
-            (root / layouts.MARKER).unlink()
-            self.layout.token_file.unlink(missing_ok=True)
-            if self.layout.tls and self.layout.certs.is_dir() and not self.layout.certs.is_symlink():
-                shutil.rmtree(self.layout.certs)
-            layouts.remove_gitignore(root)
             (root / layouts.LOCK).unlink()
         # A temporary cluster is reached through a symbolic link, which goes too.
         link = Path(self.layout.temporary)
         if self.layout.temporary and link.is_symlink() and link.resolve() == root:
             link.unlink()
-        # Files such as .DS_Store do not keep the directory alive.
-        left = sorted(path for path in root.iterdir() if not (path.name in DESKTOP_FILES and path.is_file()))
+        left = removal.left_over(self.layout)
         # A user's link keeps its target, since ``up`` would take a broken link for a missing disk.
         is_needed = self._is_behind_link and not self.layout.temporary
-        if not left and self.layout.made_folder and not is_needed:
-            for path in root.iterdir():
-                path.unlink()
-            root.rmdir()
+        if self.layout.made_folder and not is_needed:
+            removal.remove_if_empty(root)
         return left
 
     def processes(self) -> list[MemberProcess]:

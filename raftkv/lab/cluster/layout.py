@@ -152,6 +152,12 @@ class Layout(NamedTuple):
         """Return the file that identifies the member's process."""
         return self.folder(member) / "process.json"
 
+    def small_files(self, member: MemberPlace) -> list[Path]:
+        """Return every file that raftkv may have written into the member's directory, besides its data."""
+        log, process = self.log(member), self.process_file(member)
+        marks = (self.answered_file(member), self.failure_file(member), self.log_start_file(member))
+        return [*marks, log, log.with_suffix(".1"), process, process.with_suffix(".new")]
+
     def core_of(self, member: MemberPlace) -> str:
         """Return the core that a member runs, or "" for the built-in one."""
         return self.core if not self.core_on or member.name in self.core_on else ""
@@ -227,17 +233,12 @@ def nearest_root(environ: Mapping[str, str], cwd: Path) -> Path:
     """Like ``default_root``, but without a ``.raftkv`` here, take the nearest above if it is this user's."""
     here = default_root(environ, cwd)
     above = None if environ.get("RAFTKV_DATA") or os.path.lexists(here) else root_above(cwd)
-    return above if above and _is_own(above) else here
+    return above if above and files.is_own_directory(above) else here  # its marker chooses the code to run
 
 
 def root_above(cwd: Path) -> Path | None:
     """Return the nearest ``.raftkv`` in the parents of a directory, whoever owns it."""
     return next(filter(os.path.isdir, (parent / DEFAULT_FOLDER for parent in cwd.parents)), None)
-
-
-def _is_own(root: Path) -> bool:
-    """Return whether this user owns a directory, and any link to it: its marker chooses the code to run."""
-    return files.is_own(root.lstat()) and files.is_own(root.stat())
 
 
 def members_with_data(root: Path) -> Layout | None:

@@ -8,7 +8,6 @@ import sys
 from contextlib import chdir
 from io import BytesIO, StringIO, TextIOWrapper
 from pathlib import Path
-from unittest.mock import patch
 from zipfile import ZIP_BZIP2, ZIP_DEFLATED, ZipFile
 
 import pytest
@@ -599,10 +598,10 @@ def test_an_undecided_student_is_not_called_lowered(tmp_path):
 
 
 def test_a_lowered_grade_is_named_on_stderr_and_on_the_page(graded, tmp_path):
-    flags = ["--out", "moodle", "--into", str(tmp_path)]
+    flags = ["--out", "moodle", "--into", str(tmp_path / "out")]
     rows, errors = graded({"bert/ex00_tape.py": "wrong"}, worksheet("1.50", POINTS), *flags)
     assert rows[1][2] == "0"
-    for text in (errors, (tmp_path / "class.html").read_text(encoding="utf-8")):
+    for text in (errors, (tmp_path / "out/class.html").read_text(encoding="utf-8")):
         assert text.count("bert (from 1.50 to 0)") == 1
 
 
@@ -660,9 +659,9 @@ def test_only_a_directory_that_can_be_a_username_is_imported_as_one(directory, u
     ],
 )
 def test_the_exercises_that_count_are_named(other, flags, line, graded, tmp_path):
-    flags = ["--out", "canvas", "--assignment", "Raft", "--into", str(tmp_path), *flags]
+    flags = ["--out", "canvas", "--assignment", "Raft", "--into", str(tmp_path / "out"), *flags]
     _, errors = graded(ANNA | other, CANVAS, *flags)
-    for text in (errors, (tmp_path / "class.html").read_text(encoding="utf-8")):
+    for text in (errors, (tmp_path / "out/class.html").read_text(encoding="utf-8")):
         assert re.findall("counts: (.*) in total", text) == ([line] if line else [])
 
 
@@ -702,65 +701,16 @@ def test_an_import_that_would_fail_is_refused(roster, flags, cause, graded):
     assert cause in graded(ANNA, roster, *flags, code=2)[1]
 
 
-@pytest.mark.parametrize(
-    ("name", "flags", "code"),
-    [
-        ("grades.csv", "--into .", 2),
-        ("grades.csv", "--into link", 2),
-        ("grades.csv", "--into new/..", 2),
-        ("canvas.csv", "--into . --out canvas", 2),
-        ("canvas.csv", "--into .", 0),
-        ("grades.csv", "--into new", 0),
-    ],
-)
-def test_the_roster_is_never_overwritten(name, flags, code, graded, tmp_path):
+@pytest.mark.parametrize(("into", "code"), [(".", 2), ("link", 2), ("new/..", 2), ("new", 0), ("empty", 0)])
+def test_results_go_only_into_a_new_or_empty_directory(into, code, graded, tmp_path):
     (tmp_path / "link").symlink_to(tmp_path)
-    (tmp_path / name).write_bytes(CANVAS.encode())
+    (tmp_path / "empty").mkdir()
+    (tmp_path / "empty/.DS_Store").touch()
+    (tmp_path / "grades.csv").write_bytes(CANVAS.encode())
     with chdir(tmp_path):
-        _, errors = graded(ANNA, None, "--roster", name, *flags.split(), code=code)
-    assert ("would overwrite the roster" in errors) == bool(code)
-    assert (tmp_path / name).read_bytes() == CANVAS.encode()
-
-
-@pytest.mark.parametrize(
-    ("content", "is_foreign"),
-    [
-        (b"student,name,midterm\nanna,Anna,87\n", True),
-        (b"student,name,exercise 2,points,midterm\n", True),
-        (b"student,name,points\n", True),
-        (b"\n\nmarks\n", True),
-        (b"PK\x03\x04\0\x81", True),
-        (b"", False),
-        (b"\xef\xbb\xbf\r\n", False),
-        (b"student,name,twist,exercise 2,exercise 14,points\nanna,J\xf6,,2,0,2\n", False),
-        ('"student";"name";"exercise 2";"points"\r\n'.encode("utf-16"), False),
-    ],
-)
-def test_only_a_foreign_table_is_kept(content, is_foreign, graded, tmp_path):
-    table, earlier = tmp_path / "grades.csv", tmp_path / "grades-kept-1.csv"
-    table.write_bytes(content)
-    earlier.write_bytes(b"earlier")
-    rows, warnings = graded(ANNA, None, "--into", str(tmp_path))
-    assert list(csv.reader(table.read_text(encoding="utf-8").splitlines())) == rows
-    kept = [file.read_bytes() for file in sorted(tmp_path.glob("grades-kept-*"))]
-    assert kept == ([b"earlier", content] if is_foreign else [b"earlier"])
-    assert "grades-kept-2.csv" in warnings if is_foreign else not warnings
-
-
-def test_a_link_to_a_foreign_table_is_not_written_through(graded, tmp_path):
-    (tmp_path / "marks.csv").write_text("midterm")
-    (tmp_path / "grades.csv").symlink_to("marks.csv")
-    assert "grades-kept-1.csv" in graded(ANNA, None, "--into", str(tmp_path))[1]
-    assert graded(ANNA, None, "--into", str(tmp_path))[1] == ""
-    assert (tmp_path / "marks.csv").read_text() == (tmp_path / "grades-kept-1.csv").read_text() == "midterm"
-
-
-def test_a_foreign_table_that_cannot_be_renamed_is_unchanged(graded, tmp_path):
-    (tmp_path / "grades.csv").write_text("midterm")
-    with patch.object(Path, "rename", side_effect=PermissionError(13, "Permission denied")):
-        _, warnings = graded(ANNA, None, "--into", str(tmp_path))
-    assert "Permission denied" in warnings and (tmp_path / "class.html").exists()
-    assert (tmp_path / "grades.csv").read_text() == "midterm"
+        _, errors = graded(ANNA, None, "--roster", "grades.csv", "--into", into, code=code)
+    assert ("the directory is not empty" in errors) == bool(code)
+    assert (tmp_path / "grades.csv").read_bytes() == CANVAS.encode()
 
 
 def test_an_undecided_student_is_left_out_of_the_gradebook_with_a_warning(graded, tmp_path):

@@ -16,6 +16,7 @@ from raftkv.lab.mutants import report
 from raftkv.lab.mutants.catalogue import BY_ID, mutant_named, report_order
 from raftkv.lab.mutants.mutant import Mutant, Patch, bug, edit, insert, installed
 from raftkv.lab.mutants.search import MutantSearch, SearchResult, search
+from raftkv.lab.outputs import write_page
 from raftkv.lab.sim.run import Result
 from raftkv.lab.sim.search.campaign import InlineExecutor, Job, run_seeds
 from raftkv.raft.core import Raft
@@ -208,31 +209,11 @@ def only_seed_2_fails(monkeypatch):
 
 def test_again_keeps_a_row_whose_seed_works_and_renews_the_others(tmp_path, only_seed_2_fails):
     table = tmp_path / "mutants.md"
-    table.write_text(report.page([_found(3, "durability", 7.5), _found(8, "durability", 7.5, "E2")]))
+    write_page(table, report.page([_found(3, "durability", 7.5), _found(8, "durability", 7.5, "E2")]))
     assert main(["sim", "mutants", "--only", "E1,E2", "--shrink", "0s", "--again", str(table)]) == 0
     assert only_seed_2_fails == [2, 7, 0, 1, 2]
     assert report.seeds_on(table.read_text()) == {"E1": 2, "E2": 2}
     assert table.read_text().count("| 7.5 |") == 1
-
-
-FIRST_RELEASE_PAGE = """\
-# Mutants
-
-| id | bug | class | seeds | searches | seconds | check that failed | of its row | seed | script, lines | s |
-|---|---|---|---|---|---|---|---|---|---|---|
-| E1 | votes twice | E | 2 | 5 of 5 | 12 | durability | yes | 2 | 682 | 11 |
-| E2 | vote not persisted | H | 1 | 5 of 5 | 0 | rule sent_term_is_durable | yes | 1000003 | 4 | 0 |
-| B12 | proposals not repeated | H | > 43 | 0 of 5 | 245 |  |  |  |  |  |
-"""
-
-
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
-def test_again_searches_anew_for_a_page_in_another_layout(encoding, tmp_path, only_seed_2_fails):
-    table = tmp_path / "mutants.md"
-    table.write_text(FIRST_RELEASE_PAGE, encoding=encoding)
-    assert main(["sim", "mutants", "--only", "E1,E2", "--shrink", "0s", "--again", str(table)]) == 0
-    assert only_seed_2_fails == [0, 1, 2, 0, 1, 2]
-    assert report.seeds_on(table.read_text()) == {"E1": 2, "E2": 2}
 
 
 def test_list_names_every_bug(capsys):

@@ -24,6 +24,7 @@ from raftkv.lab.checkers.registry import MODELS, report_text
 from raftkv.lab.checkers.report import CheckOptions
 from raftkv.lab.checkers.verdict import Anomaly, Validity, smallest_first
 from raftkv.lab.junit import Case, suite
+from raftkv.lab.outputs import write_generated
 from raftkv.lab.workloads.port import Finding
 from raftkv.lab.workloads.record import client_name, unpadded
 
@@ -33,10 +34,9 @@ _RESULTS = {Validity.VALID: "", Validity.INVALID: "failure", Validity.UNKNOWN: "
 
 
 def write_reports(directory: Path, record: Record) -> None:
-    """Write all three reports into a run directory."""
+    """Write all three reports into a run directory. Raises ConfigError if a user has changed one."""
     picture = _history_picture(directory, record)
     page = render(document(record, directory)).replace("<!--history-->", picture, 1)
-    (directory / PAGE).write_text(page, encoding="ascii")
     found = {
         **summary(record),
         "error": record.error,
@@ -44,8 +44,8 @@ def write_reports(directory: Path, record: Record) -> None:
         "findings": [finding_object(one) for one in record.findings],
         "faults_done": [fault_object(one) for one in record.faults],
     }
-    (directory / SUMMARY).write_text(json.dumps(found, indent=1) + "\n", encoding="utf-8")
-    (directory / JUNIT).write_bytes(junit(record))
+    as_json = json.dumps(found, indent=1) + "\n"
+    write_generated(directory, PAGE, {PAGE: page.encode(), SUMMARY: as_json.encode(), JUNIT: junit(record)})
 
 
 def junit(record: Record, other_warnings: Sequence[str] = ()) -> bytes:

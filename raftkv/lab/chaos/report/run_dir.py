@@ -21,7 +21,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar, cast
 
-from raftkv.errors import ConfigError
+from raftkv import __version__
 from raftkv.lab.chaos.interface import Effect, FaultRecord, NodeState
 from raftkv.lab.chaos.record import FORMAT, ClientOperation, Facts, FinalState, Record, RunVerdict, Sample
 from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
@@ -47,19 +47,6 @@ _OLD_KEEPS_CUT = "receives nothing"
 T = TypeVar("T")
 
 
-def make_run_directory(directory: Path) -> None:
-    """Create a run directory, or accept an empty one. Raises ``ConfigError`` if it is unusable."""
-    try:
-        directory.mkdir(parents=True, exist_ok=True)
-        is_empty = not any(directory.iterdir())
-    except OSError as error:
-        raise ConfigError(f"--out {directory}: {error.strerror}") from error
-    if not is_empty:
-        raise ConfigError(f"--out {directory}: the directory is not empty; choose a new one")
-    if not os.access(directory, os.W_OK | os.X_OK):
-        raise ConfigError(f"--out {directory}: the directory is not writable")
-
-
 def new_run_directory(prefix: str = "chaos-run") -> Path:
     """Return the first of chaos-run-1, chaos-run-2 ... that does not exist in the current directory."""
     paths = (Path(f"{prefix}-{number}") for number in count(1))
@@ -79,7 +66,7 @@ def write_run_directory(directory: Path, record: Record) -> None:
 
 def write_run(directory: Path, record: Record) -> None:
     """Write run.json, which holds the run's options and results."""
-    found = {"format": FORMAT, "verdict": record.verdict.value, **record.facts}
+    found = {"format": FORMAT, "written_by": __version__, "verdict": record.verdict.value, **record.facts}
     found |= {
         "error": record.error,
         "reasons": record.reasons,
@@ -213,7 +200,8 @@ class RunDirectory:
     def record(self) -> Record:
         """Return the recorded run, without its findings and histories."""
         facts = dict(self.run)
-        for name in ("format", "verdict", "error", "reasons", "figures", "findings", "ends", "faults_done"):
+        results = ("verdict", "error", "reasons", "figures", "findings", "ends", "faults_done")
+        for name in ("format", "written_by", *results):
             facts.pop(name, None)
         try:
             if any(reason in _OLD_INCOMPLETE_CHANGE_LOG for reason in self.run["reasons"]):
