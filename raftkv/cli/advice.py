@@ -55,11 +55,7 @@ def local_advice(error: Exception, arguments: argparse.Namespace) -> str:
     match type(error).__name__:
         case "NoCluster":
             from raftkv.lab.cluster.advice import for_missing_cluster  # slow to import
-            from raftkv.lab.cluster.layout import nearest_root
 
-            nearest = nearest_root(os.environ, Path.cwd())
-            if not arguments.data and nearest != cluster_directory(arguments):
-                return f"if you mean the cluster of a parent directory, add: --data {quote(str(nearest))}"
             return for_missing_cluster()
         case "PermissionError" if not arguments.data:
             from raftkv.lab.cluster.layout import MARKER
@@ -173,7 +169,7 @@ def options_for_hint(
         options["--endpoints"] = ",".join(re.sub("[^/]*@", "", one) for one in given)  # without USER:PASSWORD
     if not urls or urls != given:
         would_stray = needs_endpoints and _variables_name_other_cluster(arguments)
-        options |= _data_option(arguments, words, deletes=deletes, also_default=would_stray)
+        options |= _data_option(arguments, deletes=deletes, also_default=would_stray)
     # The advice to ``add`` follows a ``remove``, and needs the same login.
     repeats_login = "--user" in flags and (bool(options) or deletes or words[0] == "add")
     if repeats_login and (user := (arguments.user or "").partition(":")[0]):
@@ -226,20 +222,15 @@ def _deletes(arguments: argparse.Namespace, words: Sequence[str]) -> bool:
     return words[0] in ("clean", "remove", "del", "compaction")
 
 
-def _data_option(
-    arguments: argparse.Namespace, words: Sequence[str], *, deletes: bool, also_default: bool
-) -> dict[str, str]:
-    """Return ``--data``, unless the suggested ``words`` find the cluster of ``arguments`` without it."""
+def _data_option(arguments: argparse.Namespace, *, deletes: bool, also_default: bool) -> dict[str, str]:
+    """Return ``--data``, unless a suggested command finds the cluster of ``arguments`` without it."""
     from raftkv.lab.cluster.layout import MARKER, default_root, nearest_root
 
     directory = cluster_directory(arguments)
     is_here = not arguments.data and directory == default_root(os.environ, Path.cwd())
     if is_here and not os.path.exists(directory / MARKER):  # noqa: PTH110 - it must not raise
         return {}
-    stays_here = (
-        words[0] in ("up", "clean") or [*words[:2]] == ["kube", "up"] or ("down" in words and deletes)
-    )
-    find = default_root if stays_here else nearest_root
+    find = default_root if deletes else nearest_root  # a parent's cluster is deleted only by its name
     found = {find(environ, Path.cwd()) for environ in ([os.environ, {}] if deletes else [os.environ])}
     return {} if found == {directory.absolute()} and not also_default else {"--data": str(directory)}
 

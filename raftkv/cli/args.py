@@ -213,6 +213,13 @@ class Parser(argparse.ArgumentParser):
             self.error(f"unrecognized arguments: {' '.join(unknown)}{hint}")
         return namespace, unknown
 
+    def _get_values(self, action: argparse.Action, arg_strings: list[str]) -> Any:
+        # An empty value usually comes from an unset variable, and must not select the default in silence.
+        is_checked = action.option_strings or action.metavar in ("DIR", "FILE")
+        if "" in arg_strings and is_checked and action.type is not may_be_empty:
+            raise argparse.ArgumentError(action, "the value is empty; is a shell variable not set?")
+        return super()._get_values(action, arg_strings)
+
     def _check_value(self, action: argparse.Action, value: Any) -> None:
         # argparse has no public hook for an invalid choice, and its message lists every subcommand.
         if action.nargs == argparse.PARSER and value not in self.subcommands():
@@ -397,6 +404,11 @@ def true_or_false(text: str) -> str:
 
 def local_member(text: str) -> str:
     """Accept any name. This argument type only tells the completion to offer the local cluster's members."""
+    return text
+
+
+def may_be_empty(text: str) -> str:
+    """Accept any text. The parser refuses an empty value, unless an option has this argument type."""
     return text
 
 

@@ -31,17 +31,6 @@ DIAL_TIMEOUT_SECONDS = 2.0
 SEARCH_SHARE = 0.9
 """The part of a command's timeout that the search for a majority may use. The request gets the rest."""
 
-READ_ONLY_HANDLERS = frozenset(
-    {
-        *("kv.keys.get", "kv.watch.run", "kv.history.history", "kv.history.diff", "kv.export.export_keys"),
-        *("kv.leases.time_to_live", "kv.leases.list_leases", "admin.members.list_members"),
-        *("admin.endpoint.health", "admin.endpoint.status", "admin.endpoint.hash_kv"),
-        *("admin.maintenance.alarm_list", "admin.snapshot.save", "admin.auth.status"),
-        *("admin.auth.get_user", "admin.auth.list_users", "admin.auth.get_role", "admin.auth.list_roles"),
-    }
-)
-"""The subcommands that may go on with a warning if it is unclear which cluster is meant."""
-
 
 def resolve_output_options(arguments: argparse.Namespace) -> None:
     """Resolve the output options from their flags and environment variables. Raises ConfigError."""
@@ -219,9 +208,11 @@ def credentials(arguments: argparse.Namespace) -> tuple[str, str] | None:
 
 
 def _login(user: str, separate_password: str | None, advice: str) -> tuple[str, str] | None:
+    if not user:
+        return None
     name, colon, password = user.partition(":")
     if not name:
-        return None
+        raise ConfigError("the user's name is empty; give NAME or NAME:PASSWORD")
     given = password if colon else separate_password
     if given is None:
         from getpass import getpass
@@ -236,16 +227,15 @@ def _login(user: str, separate_password: str | None, advice: str) -> tuple[str, 
 def endpoints(arguments: argparse.Namespace) -> list[str]:
     """Return the given client URLs, or else the local cluster's, or else the default URL.
 
-    If the user may mean another cluster, this raises ConfigError. An anonymous read only gets a warning.
+    Raises ConfigError if the user may mean another cluster.
     """
     if arguments.discovery:
         raise ConfigError("--discovery-srv is not supported: list the members in --endpoints")
     urls = _chosen_endpoints(arguments)
     if not getattr(arguments, "is_cluster_checked", False):
         if doubt := _doubt(arguments, urls):
-            _refuse_or_warn(arguments, urls, doubt)
-        else:
-            _warn_of_etcdctl_variables(arguments, urls)
+            raise _refusal(arguments, urls, doubt)
+        _warn_of_etcdctl_variables(arguments, urls)
         arguments.is_cluster_checked = True
     return urls
 
@@ -256,11 +246,14 @@ def _doubt(arguments: argparse.Namespace, urls: list[str]) -> str:
         return ""
     if etcdctl_means_other(urls):
         return "ETCDCTL_ENDPOINTS names another cluster, and raftkv does not read it"
-    if local_layout(arguments):
+    layout = local_layout(arguments)
+    if layout and not is_inherited(arguments):
         return ""
-    from raftkv.lab.cluster.advice import doubt_about_usual_port  # slow to import
+    from raftkv.lab.cluster import advice  # slow to import
 
-    return doubt_about_usual_port(cluster_directory(arguments))
+    if layout:
+        return advice.doubt_about_inherited_cluster(layout)
+    return advice.doubt_about_usual_port(cluster_directory(arguments))
 
 
 def etcdctl_means_other(urls: list[str]) -> bool:
@@ -269,7 +262,7 @@ def etcdctl_means_other(urls: list[str]) -> bool:
     return bool(named) and {*map(_loopback_port, named)}.isdisjoint(map(_loopback_port, urls))
 
 
-def _refuse_or_warn(arguments: argparse.Namespace, urls: list[str], doubt: str) -> None:
+def _refusal(arguments: argparse.Namespace, urls: list[str], doubt: str) -> ConfigError:
     from raftkv.lab.cluster.advice import for_missing_cluster
 
     lines = [
@@ -277,10 +270,7 @@ def _refuse_or_warn(arguments: argparse.Namespace, urls: list[str], doubt: str) 
         "choose one with --endpoints URL or --data DIR",
         *([] if local_layout(arguments) else for_missing_cluster().splitlines()),
     ]
-    sends_secret = arguments.user or os.environ.get("RAFTKV_USER") or connection_options(arguments).token
-    if sends_secret or arguments.run.path not in READ_ONLY_HANDLERS:
-        raise ConfigError("nothing was sent, because " + "\n  ".join(lines))
-    print("raftkv: warning: " + "\n  ".join(lines), file=sys.stderr)
+    return ConfigError("nothing was sent, because " + "\n  ".join(lines))
 
 
 def _warn_of_etcdctl_variables(arguments: argparse.Namespace, urls: list[str]) -> None:
@@ -344,9 +334,13 @@ def resolve_member(arguments: argparse.Namespace, layout: "Layout", name: str) -
 
 
 def given_endpoints(arguments: argparse.Namespace) -> list[str]:
-    """Return the URLs and names of ``--endpoints`` or its variable."""
+    """Return the URLs and names of ``--endpoints`` or its variable. Raises ConfigError if it lists none."""
     texts = arguments.endpoint or ([] if arguments.data else [os.environ.get("RAFTKV_ENDPOINTS", "")])
-    return [url.strip() for text in texts for url in text.split(",") if url.strip()]
+    given = [url.strip() for text in texts for url in text.split(",") if url.strip()]
+    if any(texts) and not given:  # as after --endpoints "$A,$B"
+        source = "--endpoints" if arguments.endpoint else "RAFTKV_ENDPOINTS"
+        raise ConfigError(f"{source} {texts[0]!r} names no member; give URLs, or leave it out")
+    return given
 
 
 def is_member_name(text: str) -> bool:
@@ -373,13 +367,17 @@ def local_layout(arguments: argparse.Namespace) -> "Layout | None":
 
 
 def cluster_directory(arguments: argparse.Namespace) -> Path:
-    """Return the local cluster's directory. A subcommand that creates or deletes one looks in no parent."""
-    from raftkv.lab.cluster.layout import default_root, nearest_root
+    """Return the local cluster's directory, which need not exist."""
+    from raftkv.lab.cluster.layout import nearest_root
 
-    if arguments.data:
-        return Path(arguments.data)
-    find = default_root if getattr(arguments, "creates_or_deletes", False) else nearest_root
-    return find(os.environ, Path.cwd())
+    return Path(arguments.data) if arguments.data else nearest_root(os.environ, Path.cwd())
+
+
+def is_inherited(arguments: argparse.Namespace) -> bool:
+    """Return whether the local cluster is that of a parent directory, which the user has not named."""
+    from raftkv.lab.cluster.layout import default_root
+
+    return not arguments.data and cluster_directory(arguments) != default_root(os.environ, Path.cwd())
 
 
 def find_layout(arguments: argparse.Namespace) -> "Layout | None":

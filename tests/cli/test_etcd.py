@@ -243,7 +243,7 @@ def test_the_log_and_an_expired_crl_have_etcds_defaults(etcd, tmp_path):
 
 
 def test_serve_warns_about_etcds_variables_and_does_not_read_them(tmp_path):
-    done = Here(tmp_path)("serve", "--max-wals=5", "--name=", ETCD_NAME="a", ETCD_WAL_DIR="w")
+    done = Here(tmp_path)("serve", "--max-wals=5", RAFTKV_NAME="", ETCD_NAME="a", ETCD_WAL_DIR="w")
     assert done.stderr.splitlines() == [
         "raftkv: warning: ignoring ETCD_NAME, ETCD_WAL_DIR: `raftkv serve` reads RAFTKV_* variables, "
         "and `raftkv-etcd` reads ETCD_* variables",

@@ -45,6 +45,7 @@ def test_etcdctls_variables_get_one_warning_that_names_the_endpoint(tmp_path, js
 )
 def test_insecure_transport_selects_the_scheme(tmp_path, monkeypatch, words, scheme):
     monkeypatch.delenv("RAFTKV_ENDPOINTS", raising=False)
+    monkeypatch.setattr("raftkv.lab.cluster.advice.doubt_about_usual_port", lambda root: "")
     monkeypatch.setenv("RAFTKV_DATA", str(tmp_path))
     assert endpoints(parsed(*words)) == [f"{scheme}://127.0.0.1:2379"]
 

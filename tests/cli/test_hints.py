@@ -118,13 +118,13 @@ def test_down_names_a_temporary_cluster_above_because_it_deletes_it(here, sugges
     assert suggest("heal", "down; up") == "down --data ROOT; up --data ROOT"
 
 
-def test_from_a_subdirectory_only_hints_that_create_or_delete_name_the_cluster(here, suggest, monkeypatch):
+def test_from_a_subdirectory_only_hints_that_delete_name_the_cluster(here, suggest, monkeypatch):
     monkeypatch.chdir(here.directory / "my second")
-    assert suggest("status", "restart n1; up; kube up") == "restart n1; up --data ROOT; kube up --data ROOT"
+    assert suggest("status", "restart n1; up; kube up") == "restart n1; up; kube up"
     assert suggest("status", "clean") == "clean --data ROOT"
     assert suggest("clean", "up") == "up"
     (here.root / layout.MARKER).unlink()
-    assert suggest("doctor", "up --restore backup") == "up --restore backup --data ROOT"
+    assert suggest("doctor", "up --restore backup") == "up --restore backup"
 
 
 def test_advice_to_delete_outlasts_the_variable(here):

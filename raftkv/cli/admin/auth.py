@@ -71,7 +71,7 @@ def add_user(arguments: argparse.Namespace) -> int:
     if not (password or arguments.no_password):
         name, colon, password = name.partition(":")
         if not name:
-            raise ConfigError("the user name is empty; give NAME or NAME:PASSWORD")
+            raise ConfigError("the user's name is empty; give NAME or NAME:PASSWORD")
         password = password if colon else _new_password(name, arguments)
     body = {"name": name, "password": password, "options": {"no_password": arguments.no_password}}
     return _change("user/add", body, f"User {name} created", {"user": name, "created": True}, arguments)

@@ -169,8 +169,6 @@ def _memory(client: SyncClient) -> int:
 def _scratch_prefix(arguments: argparse.Namespace) -> Iterator[None]:
     """Context manager for a check's key prefix: it must be empty on entry, and is emptied on exit."""
     client, prefix = connect(arguments, slow=True), arguments.prefix
-    if not prefix:
-        raise ConfigError("--prefix must not be empty: all keys with the prefix are deleted after the check")
     start, end = prefix_of(prefix)
     keys = {"key": to_base64(start), "range_end": to_base64(end)}
     if client.read("/v3/kv/range", {**keys, "limit": 1}).get("kvs"):

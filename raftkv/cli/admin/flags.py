@@ -4,7 +4,7 @@ import argparse
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from raftkv.cli.args import CLIENT_VARIABLES
+from raftkv.cli.args import CLIENT_VARIABLES, may_be_empty
 from raftkv.errors import ConfigError
 from raftkv.server.flags import DECLARATIONS, Declaration
 
@@ -73,13 +73,15 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
         "flags", f"each can also be set as a {PREFIX}* variable, such as {FLAGS[1].variable}"
     )
     for flag in FLAGS:
-        text = f"{flag.help} (default: {flag.default})"
+        allowed = ALLOW_LISTS.get(flag.name)
+        if_empty = f"; '' allows {allowed}" if allowed else ""
         group.add_argument(
             *flag.option_strings,
             dest=flag.field,
             metavar=flag.metavar,
             default=None,
-            help=text,
+            type=may_be_empty if allowed else str,
+            help=f"{flag.help}{if_empty} (default: {flag.default})",
             nargs=None if flag.implied is None else "?",
             const=flag.implied,
         )

@@ -10,16 +10,22 @@ from pathlib import Path
 
 from raftkv.cli.cluster.settings import describe_settings, remembered_flags, warn_of_variables
 from raftkv.cli.cluster.view import ClusterStatus, process_json
-from raftkv.cli.connection import cluster_directory, credentials, etcdctl_variables, refuse_other_endpoints
+from raftkv.cli.connection import (
+    cluster_directory,
+    credentials,
+    etcdctl_variables,
+    is_inherited,
+    refuse_other_endpoints,
+)
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import format_duration, print_json, print_stderr, print_table
 from raftkv.cli.progress import StatusLine
 from raftkv.errors import ConfigError
-from raftkv.lab.cluster import Layout, LocalCluster, advice, default_root
+from raftkv.lab.cluster import Layout, LocalCluster, advice
 from raftkv.lab.cluster.clients import Clients
 from raftkv.lab.cluster.creation import are_free
 from raftkv.lab.cluster.errors import NoCluster, command_hint
-from raftkv.lab.cluster.layout import DEFAULT_PORTS, nearest_root, parse_ports
+from raftkv.lab.cluster.layout import DEFAULT_FOLDER, DEFAULT_PORTS, parse_ports
 from raftkv.platform import console
 
 WATCH_SECONDS = 1.0
@@ -102,9 +108,8 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
         raise ConfigError(
             "--core-on selects the members that run a custom core, so it needs --core FILE:CLASS"
         )
-    if not arguments.data and (nearest := nearest_root(os.environ, Path.cwd())) != root:
-        other = command_hint(console.join(["up", "--data", str(nearest)]))
-        print_stderr(f"making a new cluster here; to start that of a parent directory instead: {other}")
+    if is_inherited(arguments):
+        print_stderr(f"using the cluster in {root}; for one in this directory, add: --data {DEFAULT_FOLDER}")
     cluster = LocalCluster.open_or_create(
         root,
         arguments.size,
@@ -195,16 +200,21 @@ def _core(text: str) -> str:
 
 
 def _down(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
-    is_in_parent = not arguments.data and cluster_directory(arguments) != default_root(os.environ, Path.cwd())
-    if cluster.layout.temporary and is_in_parent:
-        raise ConfigError(
-            f"this would delete a parent directory's temporary cluster; to do that: {command_hint('down')}"
-        )
+    if cluster.layout.temporary:
+        _refuse_to_delete_inherited(arguments, "down")
     stopped, root = cluster.down(), cluster.layout.root
     done = f"stopped {', '.join(stopped)}" if stopped else "no member was running"
     removed = bool(cluster.layout.temporary)
     kept = "the temporary data is removed" if removed else f"the data stays in {root}"
     return report(arguments, f"{done}; {kept}", stopped=stopped, data=None if removed else str(root))
+
+
+def _refuse_to_delete_inherited(arguments: argparse.Namespace, subcommand: str) -> None:
+    """Raise ConfigError if ``subcommand`` would delete a cluster that was only found in a parent."""
+    if is_inherited(arguments):
+        raise ConfigError(
+            f"this would delete the cluster of a parent directory; to do that: {command_hint(subcommand)}"
+        )
 
 
 def _ps(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
@@ -266,6 +276,7 @@ def _print_update(cluster: LocalCluster, *, as_json: bool) -> None:
 
 def _clean(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     root = cluster.layout.root
+    _refuse_to_delete_inherited(arguments, "clean")
     cluster.check_stopped(to_delete=True)
     question = f"remove all data of the cluster in {root}? [y/N] "
     if not arguments.yes and (arguments.json or not _confirmed(question)):

@@ -14,6 +14,7 @@ from raftkv.cli.args import (
     LazyHandler,
     Parser,
     local_member,
+    may_be_empty,
     nested,
     parent,
     positive,
@@ -50,7 +51,6 @@ def add_subcommands(subparsers: Any) -> None:
     demo.add_argument("--wait", action="store_true", help="wait for Enter before each step")
     text = "delete the data of the stopped local cluster"
     clean = subcommand(subparsers, "clean", text, _lifecycle("clean"), *_CLUSTER)
-    clean.set_defaults(creates_or_deletes=True)
     clean.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     _add_process_faults(subparsers)
     _add_network_faults(subparsers)
@@ -62,7 +62,6 @@ def add_subcommands(subparsers: Any) -> None:
 def _add_up(subparsers: Any) -> None:
     text = "start the local cluster, creating it if necessary, and wait until it is healthy"
     up = subcommand(subparsers, "up", text, _lifecycle("up"), *_CLUSTER, add_hidden=_add_other_serve_flags)
-    up.set_defaults(creates_or_deletes=True)
     add = up.add_argument
     text = "number of members of a new cluster (default: 3)"
     add("-n", "--nodes", dest="size", type=int, metavar="N", help=text)
@@ -72,7 +71,8 @@ def _add_up(subparsers: Any) -> None:
     text = "enable the members' fault-injection API, which accepts only local requests with a token"
     add("--chaos", action=argparse.BooleanOptionalAction, help=text)
     add("--restore", metavar="FILE", help="create the cluster from this backup of raftkv or etcd")
-    add("--core", metavar="FILE:CLASS", help="run this consensus core; '' switches back to the built-in one")
+    text = "run this consensus core; '' switches back to the built-in one"
+    add("--core", type=may_be_empty, metavar="FILE:CLASS", help=text)
     text = "run --core only on these members, and the built-in core on the others (default: all)"
     add("--core-on", metavar="NAME,...", help=text)
     text = "Any flag of serve applies to all members, and is remembered; '' resets it. For example:"
@@ -93,7 +93,7 @@ def _add_up(subparsers: Any) -> None:
             "further origins whose pages may call the members, such as https://hub.example",
         ),
     ):
-        _add_serve_flag(group, name, metavar=metavar, help=text)
+        _add_serve_flag(group, name, type=may_be_empty, metavar=metavar, help=text)
 
 
 def _add_serve_flag(parser: Any, *names: str, **options: Any) -> None:
@@ -106,15 +106,16 @@ def _add_other_serve_flags(parser: Parser) -> None:
     from raftkv.cli.admin.etcd_flags import ALL_FLAGS
 
     own = {option for argument in parser.arguments() for option in argument.option_strings}
-    # After a switch of ``restart``, the next word is a member's name.
-    has_positionals = any(not argument.option_strings for argument in parser.arguments())
-    switch = {"action": "store_const"} if has_positionals else {"nargs": "?"}
+    # After a switch of ``restart``, the next word is a member's name. Only ``up`` has flags to reset.
+    is_restart = any(not argument.option_strings for argument in parser.arguments())
+    value: dict[str, Any] = {} if is_restart else {"type": may_be_empty}
+    switch = {"action": "store_const"} if is_restart else {"nargs": "?", **value}
     spellings: dict[str, list[str]] = {}
     for spelling, flag in ALL_FLAGS.items():
         if f"--{spelling}" not in own:
             spellings.setdefault(flag.name, []).append(spelling)
     for name, names in spellings.items():
-        options = {**switch, "const": "true"} if ALL_FLAGS[name].is_switch else {}
+        options = {**switch, "const": "true"} if ALL_FLAGS[name].is_switch else value
         aliases = [one for one in names if one != name]
         _add_serve_flag(parser, name, *aliases, metavar="VALUE", help=argparse.SUPPRESS, **options)
 
@@ -133,7 +134,6 @@ def _add_kube(subparsers: Any) -> None:
     kube = nested(subparsers, "kube", "run a real Kubernetes API server on the local cluster", details)
     text = "start the local cluster with --chaos and a kube-apiserver on it, and print the kubeconfig's path"
     up = subcommand(kube, "up", text, LazyHandler("cluster.kube.up"), *_CLUSTER)
-    up.set_defaults(creates_or_deletes=True)
     add = up.add_argument
     add("--ports", metavar="C1,P1,...", help=_PORTS_HELP)
     text = "the API server's port on 127.0.0.1 (default: the one it last had, else 6443)"

@@ -68,7 +68,7 @@ def remembered_flags(arguments: argparse.Namespace) -> dict[str, str]:
 
 def flags_for_one_start(arguments: argparse.Namespace, layout: Layout) -> dict[str, str]:
     """Return the flags of ``restart`` by name. Raises ConfigError."""
-    given = {name: text for name, text in serve_flags(arguments).items() if text}
+    given = serve_flags(arguments)
     own = {name: given.pop(name) for name in ONE_START_FLAGS if name in given}
     return own | _checked(given, layout.settings)
 

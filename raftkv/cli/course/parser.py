@@ -5,11 +5,12 @@ import re
 from functools import partial
 from typing import Any
 
-from raftkv.cli.args import JSON, LazyHandler, parent, positive, subcommand
+from raftkv.cli.args import JSON, LazyHandler, may_be_empty, parent, positive, subcommand
 
 _NUMBER_HELP = "exercise number, or its file in the current directory"
 _NUMBER = parent("number", metavar="N", help=_NUMBER_HELP)
-_TWIST = parent("--twist", metavar="NAME", help="use this variant of the exercise from now on ('' for none)")
+_TWIST_HELP = "use this variant of the exercise from now on ('' for none)"
+_TWIST = parent("--twist", type=may_be_empty, metavar="NAME", help=_TWIST_HELP)
 
 _learn = partial(LazyHandler, "course.learn.run")
 
@@ -168,7 +169,7 @@ def _add_grade(subparsers: Any) -> None:
     add(
         "--into",
         metavar="DIR",
-        help="also write each format, and a feedback file for each student, to this directory; "
+        help="also write each format, and a feedback file for each student, to this new directory; "
         "canvas or moodle only if --out names it",
     )
     add(

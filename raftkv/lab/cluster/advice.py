@@ -100,8 +100,8 @@ def for_stopped_cluster(layout: Layout) -> str:
 
 def doubt_about_usual_port(root: Path) -> str:
     """Return why a user who has no cluster in ``root`` may not mean the server on the usual port, or ""."""
-    usual, ports = DEFAULT_PORTS[0], os.environ.get("RAFTKV_PORTS", "")
-    if ports and str(usual) not in (port.strip() for port in ports.split(",")):
+    usual = DEFAULT_PORTS[0]
+    if ports := _ports_without_usual():
         return f"there is no local cluster here, and you have set RAFTKV_PORTS={ports}"
     if members_with_data(root):
         return f"the cluster in {root} has lost its {MARKER}"
@@ -109,13 +109,27 @@ def doubt_about_usual_port(root: Path) -> str:
         if not os.environ.get("RAFTKV_PROGRAM"):  # cluster.sh sets both, whether or not it has a cluster
             return f"RAFTKV_DATA names {root}, which has no cluster"
     elif not root.exists() and (above := root_above(Path.cwd())):
-        return f"the cluster in {above} belongs to another user"
+        return f"the cluster in {above} may belong to another user"
     if is_listening(usual) and (own := running_clusters()):
         holder = port_holder(usual)  # None for another user's process
         is_started_by_hand = holder is not None and holder not in own
         if not is_started_by_hand and {*own.values()} != {own.get(holder or 0)}:
             return "there is no local cluster here, and you run one on other ports"
     return ""
+
+
+def doubt_about_inherited_cluster(layout: Layout) -> str:
+    """Return why a user may mean the usual port, and not this cluster of a parent directory; or ""."""
+    usual = DEFAULT_PORTS[0]
+    if usual in layout.ports or _ports_without_usual() or not is_listening(usual):
+        return ""
+    return f"it is the one in a parent directory, {layout.root}, and another server has port {usual}"
+
+
+def _ports_without_usual() -> str:
+    """Return ``RAFTKV_PORTS`` if it shows that the user's cluster is not on the usual port, or else ""."""
+    ports = os.environ.get("RAFTKV_PORTS", "")
+    return "" if str(DEFAULT_PORTS[0]) in map(str.strip, ports.split(",")) else ports
 
 
 def for_missing_cluster() -> str:

@@ -4,9 +4,7 @@ import os
 
 import pytest
 
-from raftkv.cli.connection import READ_ONLY_HANDLERS
 from raftkv.cli.exits import Exit
-from raftkv.cli.parser import build_parser, walk
 from raftkv.lab.cluster import free_ports, layout
 from tests.cli.command import Here, follow, must
 
@@ -46,13 +44,14 @@ def assert_refused(done, member):
     ],
     ids=str,
 )
-def test_in_doubt_only_an_anonymous_read_is_sent(tmp_path, usual, variables):
+def test_in_doubt_nothing_is_sent(tmp_path, usual, variables):
     here = Here(tmp_path)
-    for line in ("del k", "put k v", "lock l", "defrag", "lease revoke 1", "auth enable", "get k --user a:b"):
+    writes = ("del k", "put k v", "lock l", "defrag", "lease revoke 1", "auth enable")
+    reads = ("get k", "watch k", "export", "snapshot save backup.db", "endpoint health", "member list")
+    for line in (*writes, *reads):
         assert_refused(here(*line.split(), **variables), usual)
-    assert "warning" in here("get", "k", **variables).stderr
     must(here, "del", "k", "--endpoints", usual.url, **variables)
-    assert [path for path, _ in usual.requests] == ["/v3/kv/range", "/v3/kv/deleterange"]
+    assert [path for path, _ in usual.requests] == ["/v3/kv/deleterange"]
 
 
 def test_settings_that_agree_with_the_usual_port_are_no_doubt(tmp_path, usual):
@@ -83,9 +82,18 @@ def test_data_without_a_marker_is_a_doubt(tmp_path, usual):
     assert_refused(Here(tmp_path)("del", "k"), usual)
 
 
-def test_the_readers_are_subcommands():
-    handlers = (one.parser.get_default("run") for one in walk(build_parser()))
-    assert {handler.path for handler in handlers if handler} > READ_ONLY_HANDLERS
+def test_a_cluster_above_is_a_doubt_beside_a_server_on_the_usual_port(below, usual, tmp_path):
+    assert_refused(below("del", "k"), usual)
+    # The cluster is stopped, so a command that has chosen it reaches nobody.
+    assert below("del", "k", RAFTKV_PORTS="auto").returncode == Exit.UNREACHABLE
+    assert Here(tmp_path)("del", "k").returncode == Exit.UNREACHABLE
+    assert usual.requests == []
+
+
+def test_without_owners_a_cluster_above_is_used_only_in_the_home_directory(below, tmp_path, monkeypatch):
+    monkeypatch.delattr(os, "geteuid")
+    assert below("ps", HOME=str(tmp_path)).returncode == Exit.OK
+    assert below("ps", HOME=str(tmp_path / "a")).returncode == Exit.NOT_FOUND
 
 
 def test_another_users_cluster_above_is_not_used(below, usual, monkeypatch):
@@ -97,16 +105,23 @@ def test_another_users_cluster_above_is_not_used(below, usual, monkeypatch):
 def test_the_nearest_cluster_above_is_found_but_not_cleaned(below, tmp_path):
     assert below.json("ps")[0]["data"] == str(tmp_path / ".raftkv/n1/data")
     refusal = below("clean", "--yes")
-    assert refusal.returncode == Exit.NOT_FOUND
+    assert refusal.returncode == Exit.USAGE
     assert f"--data {tmp_path / '.raftkv'}" in refusal.stderr
     assert below("ps", RAFTKV_DATA=".raftkv").returncode == Exit.NOT_FOUND
     assert (tmp_path / ".raftkv" / layout.MARKER).exists()
 
 
 @pytest.mark.e2e
-def test_up_in_a_subdirectory_makes_a_cluster_there(below):
+def test_up_and_down_in_a_subdirectory_mean_the_same_cluster(command):
+    must(command, "up", "-n", "1", "--ports", "auto")
+    must(command, "put", "k", "v")
+    (command.directory / "a").mkdir()
+    below = Here(command.directory / "a")
+    must(below, "down")
+    assert f"using the cluster in {command.root}" in below("up").stderr
+    assert (must(command, "get", "k"), below.root.exists()) == ("k\nv\n", False)
     try:
-        assert "parent directory" in below("up", "-n", "1", "--ports", "auto").stderr
+        must(below, "up", "-n", "1", "--ports", "auto", "--data", ".raftkv")
         assert below.json("ps")[0]["data"] == str(below.root / "n1/data")
     finally:
         below.end()

@@ -60,7 +60,7 @@ def test_other_and_malformed_addresses_are_refused(here, url):
     "url",
     [
         *("http://127.0.0.1:{}", "https://LOCALHOST:{}/", "localhost:{}", "[::1]:{}", "0.0.0.0:{}", ":{}"),
-        *("http://[, 127.0.0.1:{}/v3", "n2", "2", "leader", "", " ,"),
+        *("http://[, 127.0.0.1:{}/v3", "n2", "2", "leader"),
     ],
 )
 def test_own_addresses_are_accepted(here, url):

@@ -198,7 +198,6 @@ def test_get_sends_the_same_request_as_etcdctl(json_member: Start) -> None:
         (["lease", "revoke", "1" * 17], "in hexadecimal"),
         (["elect", "captain"], "PROPOSAL to campaign"),
         (["make-mirror", "h:1", "--dest-prefix", "a", "--no-dest-prefix"], "choose one"),
-        (["check", "perf", "--prefix", ""], "must not be empty"),
         (["watch"], "give a KEY"),
         (["watch", "a", "b", "--prefix"], "choose one"),
     ],
@@ -317,7 +316,7 @@ def test_failed_compare_has_its_own_exit_code(
     assert main(["txn", "--endpoints", url, "-i"]) == Exit.COMPARE_FAILED
     lines = capsys.readouterr().out.splitlines()
     assert (lines[0], lines[-1]) == ("compares:", "FAILURE")
-    type_in(monkeypatch, b"")
+    type_in(monkeypatch, b'version("k") = 1')
     assert main(["txn", "--json", "--endpoints", url]) == Exit.COMPARE_FAILED
     assert json.loads(capsys.readouterr().out)["succeeded"] is False
 
