@@ -14,6 +14,7 @@ set -eu
 here=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
 venv=$here/.venv
 python=$venv/bin/python
+mark=$venv/.made-by-cluster.sh
 # Container images often set this. Every process would then recompile raftkv, which dominates its start-up.
 unset PYTHONDONTWRITEBYTECODE
 
@@ -52,13 +53,28 @@ venv_suits_python() {
     if [ -w "$venv" ]; then printf '%s' "$file" >"$venv/.python" || true; fi
 }
 
+may_clear_venv() {
+    if [ -L "$venv" ]; then return 1; fi
+    if [ ! -e "$venv" ] || [ -f "$mark" ] || [ -z "$(ls -A "$venv" 2>&1)" ]; then return; fi
+    # Releases up to 0.10.0 left no mark. They wrote the log into a user's environment too, so that is not enough.
+    [ -f "$venv/install.log" ] && grep -qs '^command = .* -m venv --clear /' "$venv/pyvenv.cfg"
+}
+
 make_venv() {
     # The scripts in a moved or copied .venv still point to the old location.
-    if venv_suits_python && fits "$python" && grep -qF "$python" "$venv/bin/pip" 2>/dev/null; then return; fi
-    if [ -e "$venv/.installed-run" ]; then say ".venv has moved, or its Python has changed"; fi
+    if fits "$python" && grep -qsF "$python" "$venv/bin/pip" && venv_suits_python; then return; fi
+    may_clear_venv ||
+        die "$venv is a link or was not made by this script, and raftkv cannot be installed there:" \
+            "that needs an environment made at this path, with pip and a supported Python. Nothing was changed." \
+            "Rename it and try again, or install raftkv into your own environment with: pip install -e ."
     base=$(find_python)
+    if [ -e "$venv/.installed-run" ]; then say ".venv has moved, or its Python has changed"; fi
     say "making .venv with $base"
-    "$base" -P -m venv --clear "$venv" >&2 ||
+    # The mark comes first and stays, so that the next call can clear what an interrupted one has left.
+    mkdir -p "$venv"
+    : >"$mark"
+    rm -rf "$venv"/.installed-* "$venv/.python" "${venv:?}"/*
+    "$base" -P -m venv "$venv" >&2 ||
         die "$base could not make a virtual environment (on Debian and Ubuntu: apt install python3-venv)."
 }
 

@@ -17,8 +17,8 @@ case "$*" in
     *version_info*) exec "$REAL_PYTHON" -I -S -c "import sys; sys.version_info = (3, MINOR, 0); $2" ;;
     *purelib*) [ -d "$VENV/lib/python3.MINOR" ] ;;
     *'-m venv'*)
-        rm -rf "$VENV"
         mkdir -p "$VENV/bin" "$VENV/lib/python3.MINOR"
+        if [ -n "$VENV_FAILS" ]; then exit 1; fi
         ln -s "$0" "$VENV/bin/python"
         echo "#!$VENV/bin/python" >"$VENV/bin/pip" ;;
     *'-m pip'*)
@@ -47,10 +47,10 @@ class Machine:
         new.chmod(0o755)
         new.replace(self.home / name)
 
-    def run(self, pip_error=""):
+    def run(self, pip_error="", venv_fails=""):
         (self.home / "calls").write_text("")
         variables = {"PATH": self.home, "HOME": self.home, "VENV": self.checkout / ".venv"}
-        variables |= {"REAL_PYTHON": sys.executable, "PIP_ERROR": pip_error}
+        variables |= {"REAL_PYTHON": sys.executable, "PIP_ERROR": pip_error, "VENV_FAILS": venv_fails}
         command = [self.checkout / "cluster.sh", "version"]
         return subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
 
@@ -83,6 +83,69 @@ def test_only_another_minor_version_rebuilds_the_environment(machine, minor, is_
     machine.install("python3", minor)
     done = machine.run()
     assert (done.stdout, "installing" in done.stderr) == (f"installed for 3.{minor}\n", is_rebuilt)
+
+
+def test_a_copied_checkout_gets_a_new_environment(machine):
+    machine.install("python3", 15)
+    machine.run()
+    (machine.checkout / ".venv/lib/stale").touch()
+    machine.checkout = shutil.copytree(machine.checkout, machine.home / "copy", symlinks=True)
+    assert machine.run().stdout == "installed for 3.15\n"
+    assert not (machine.checkout / ".venv/lib/stale").exists()
+
+
+@pytest.mark.parametrize("failure", ["venv_fails", "pip_error"])
+def test_an_interrupted_installation_is_completed(machine, failure):
+    machine.install("python3", 15)
+    assert machine.run(**{failure: "yes"}).returncode == 1
+    assert machine.run().stdout == "installed for 3.15\n"
+
+
+def test_an_empty_directory_becomes_the_environment(machine):
+    machine.install("python3", 15)
+    (machine.checkout / ".venv").mkdir()
+    assert machine.run().stdout == "installed for 3.15\n"
+
+
+def write_environment(directory, options, *files):
+    """Write what remains of an environment whose Python is gone."""
+    directory.mkdir()
+    (directory / "pyvenv.cfg").write_text(f"command = /usr/bin/python3 -m venv {options}{directory}\n")
+    for name in files:
+        (directory / name).write_text("text")
+
+
+def contents(directory):
+    return {file.name: file.read_text() for file in directory.iterdir()}
+
+
+def test_the_environment_of_an_earlier_release_is_made_again(machine):
+    machine.install("python3", 15)
+    write_environment(machine.checkout / ".venv", "--clear ", "install.log", ".installed-run")
+    assert machine.run().stdout == "installed for 3.15\n"
+
+
+@pytest.mark.parametrize(
+    ("is_link", "options", "files"),
+    [
+        (False, "", []),
+        (False, "--clear ", []),
+        (False, "", ["install.log", ".installed-run"]),  # the script has installed raftkv into it
+        (True, "", []),
+        (True, "", [".made-by-cluster.sh"]),  # it belongs to another checkout
+    ],
+)
+def test_a_users_environment_is_never_emptied(machine, is_link, options, files):
+    machine.install("python3", 15)
+    venv = machine.checkout / ".venv"
+    own = machine.home / "own" if is_link else venv
+    write_environment(own, options, "notes.txt", *files)
+    if is_link:
+        venv.symlink_to(own)
+    before = contents(own)
+    done = machine.run()
+    assert (done.returncode, contents(venv)) == (1, before)
+    assert f"{venv} is a link or was not made by this script" in done.stderr
 
 
 def test_an_ordinary_call_starts_no_python_of_its_own(machine):
