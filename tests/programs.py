@@ -17,6 +17,7 @@ PACKAGES = {
     "npm": ("npm",),
     "postgresql": ("pg_ctlcluster", "initdb"),
     "prometheus": ("prometheus",),
+    "python3.14": ("python3.14",),  # for a library that has no wheel for 3.15
     "redis-server": ("redis-server", "valkey-server"),
     "wine": ("wine",),
     "wine64-preloader": ("/usr/lib/wine/wine64-preloader", "wine64-preloader", "wine-preloader"),

@@ -1,87 +1,48 @@
-"""The third-party Rust client etcd_client behaves the same on etcd and on raftkv."""
+"""The third-party Rust client etcd_client behaves the same on etcd and on raftkv.
 
-import asyncio
+It has no wheel for Python 3.15, so its checks run in a process of Python 3.14. That needs a package index.
+"""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
 
 import pytest
-from etcd_client import Client, Compare, CompareOp, CondVar, EtcdLockOption, Txn, TxnOp, WatchEventType
+
+from tests.programs import require
 
 pytestmark = pytest.mark.e2e
 
-SECONDS = 30
-HOLDERS = 6
+LIBRARY = "etcd-client-py==0.6.1"
+CHECKS = Path(__file__).with_name("rust_client.py")
 
 
-@pytest.fixture
-def client(urls: list[str]) -> Client:
-    """A client that spreads its calls over all members."""
-    return Client(urls)
+@pytest.fixture(scope="module")
+def python():
+    return require("python3.14")
 
 
-async def test_keys_are_written_read_and_deleted(client: Client, name: bytes) -> None:
-    async with client.connect() as etcd:
-        for key, value in ((b"a", b"1"), (b"b/c", b"2"), (b"a", b"3")):
-            await etcd.put(name + key, value)
-        assert bytes(await etcd.get(name + b"a")) == b"3"
-        pairs = [(bytes(key), bytes(value)) for key, value in await etcd.get_prefix(name)]
-        assert pairs == [(name + b"a", b"3"), (name + b"b/c", b"2")]
-        await etcd.delete(name + b"a")
-        assert await etcd.get(name + b"a") is None
-        await etcd.delete_prefix(name)
-        assert await etcd.keys_prefix(name) == []
+@pytest.fixture(scope="module")
+def library(python, tmp_path_factory):
+    """The directory in which the library is installed."""
+    directory = tmp_path_factory.mktemp("etcd-client-py")
+    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--python-version=3.14", "--only-binary=:all:"]
+    subprocess.run([*pip, "--target", directory, LIBRARY], check=True)
+    return directory
 
 
-async def test_transaction_runs_its_success_or_failure_branch(client: Client, name: bytes) -> None:
-    async with client.connect() as etcd:
-        create = (
-            Txn()
-            .when([Compare.create_revision(name, CompareOp.EQUAL, 0)])
-            .and_then([TxnOp.put(name, b"1")])
-            .or_else([TxnOp.put(name + b"late", b"2"), TxnOp.delete(name)])
-        )
-        assert (await etcd.txn(create)).succeeded()
-        assert not (await etcd.txn(create)).succeeded()
-        assert await etcd.get(name) is None
-        assert bytes(await etcd.get(name + b"late")) == b"2"
-
-
-async def test_a_lock_is_held_by_one_at_a_time(client: Client, name: bytes) -> None:
-    """This client uses the server's lock service, so it waits on the server."""
-    inside: list[int] = []
-    done: list[int] = []
-
-    async def turn(number: int) -> None:
-        async with client.with_lock(EtcdLockOption(lock_name=name, timeout=SECONDS, ttl=SECONDS)):
-            inside.append(number)
-            await asyncio.sleep(0.02)  # held long enough to expose a second owner
-            assert inside == [number]
-            inside.clear()
-        done.append(number)
-
-    await asyncio.gather(*map(turn, range(HOLDERS)))
-    assert sorted(done) == list(range(HOLDERS))
-
-
-async def test_watch_receives_the_changes_under_its_prefix(client: Client, name: bytes) -> None:
-    ready = CondVar()
-    seen = []
-
-    async def watch() -> None:
-        async with client.connect() as etcd:
-            async for event in etcd.watch_prefix(name, ready_event=ready):
-                seen.append((event.event, bytes(event.key), bytes(event.value)))
-                if len(seen) == 3:
-                    return
-
-    async with asyncio.timeout(SECONDS), asyncio.TaskGroup() as group, client.connect() as etcd:
-        group.create_task(watch())
-        await ready.wait()
-        await etcd.put(name + b"a", b"1")
-        await etcd.put(b"elsewhere", b"2")
-        await etcd.put(name + b"a", b"3")
-        await etcd.delete(name + b"a")
-    kinds = WatchEventType
-    assert seen == [
-        (kinds.PUT, name + b"a", b"1"),
-        (kinds.PUT, name + b"a", b"3"),
-        (kinds.DELETE, name + b"a", b""),
-    ]
+@pytest.mark.parametrize(
+    "check",
+    [
+        "keys_are_written_read_and_deleted",
+        "transaction_runs_its_success_or_failure_branch",
+        "a_lock_is_held_by_one_at_a_time",
+        "watch_receives_the_changes_under_its_prefix",
+    ],
+)
+def test_the_rust_client(python, library, urls, name, check):
+    command = [python, "-P", CHECKS, check, name, *urls]
+    environment = os.environ | {"PYTHONPATH": str(library)}
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120, check=False)
+    assert done.returncode == 0, done.stderr
