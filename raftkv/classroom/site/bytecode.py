@@ -5,7 +5,7 @@ cached beside the npm packages.
 """
 
 import hashlib
-import logging
+import re
 import shutil
 import subprocess
 from collections.abc import Mapping
@@ -14,8 +14,13 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from zipfile import BadZipFile, ZipFile
 
+from raftkv.errors import ConfigError
+
+NODE_VERSION = 26
+"""An older Node.js is refused."""
+
 MAX_COMPILE_SECONDS = 600
-"""Time after which Node.js is stopped, and the site is built without bytecode."""
+"""Time after which Node.js is stopped, and the build fails."""
 
 STANDARD_LIBRARY = "stdlib/"
 """The prefix of the standard library's files in the result of ``compile_imported``."""
@@ -34,39 +39,49 @@ writeFileSync("bytecode.zip", pyodide.FS.readFile("/out.zip"));
 def compile_imported(pyodide: Mapping[str, bytes], package: bytes, cache: Path) -> dict[str, bytes]:
     """Return the bytecode of every module that the site imports, by the path of its file.
 
-    ``pyodide`` has Pyodide's files, and ``package`` is a zip archive of raftkv. If Node.js is missing or
-    fails, the result is empty.
+    ``pyodide`` has Pyodide's files, and ``package`` is a zip archive of raftkv. Raises ConfigError.
     """
     digest = hashlib.sha256(package + pyodide["python_stdlib.zip"]).hexdigest()[:16]
     cached = cache / f"bytecode-{digest}.zip"
     with suppress(OSError, BadZipFile):
         return _read(cached)
     with TemporaryDirectory() as directory:
-        if problem := _run_pyodide(Path(directory), {**pyodide, "package.zip": package}):
-            logging.getLogger(__name__).warning("the site will start more slowly, because %s", problem)
-            return {}
+        _run_pyodide(Path(directory), {**pyodide, "package.zip": package})
         result = Path(directory, "bytecode.zip")
         _replace_cached(result, cached)
         return _read(result)
 
 
-def _run_pyodide(directory: Path, files: Mapping[str, bytes]) -> str:
-    """Let Pyodide write ``bytecode.zip`` into a directory. Return why that has failed, or ""."""
-    if (node := shutil.which("node") or shutil.which("nodejs")) is None:
-        return "Node.js is not installed"
+def _run_pyodide(directory: Path, files: Mapping[str, bytes]) -> None:
+    """Let Pyodide write ``bytecode.zip`` into a directory. Raises ConfigError."""
+    needs = f"building the site needs Node.js {NODE_VERSION} or newer"
+    advice = "install it from https://nodejs.org/"
+    if (node := shutil.which("node")) is None:
+        raise ConfigError(f"{needs}, but none is installed; {advice}")
+    version = _run([node, "--version"], directory).stdout.strip()
+    major = re.match(r"v(\d+)", version)
+    if major is None or int(major[1]) < NODE_VERSION:
+        raise ConfigError(f"{needs}, but {node} is {version or 'not working'}; {advice}")
     for name, data in {**files, "compile.mjs": _RUN_PYODIDE.encode()}.items():
         (directory / name).write_bytes(data)
+    done = _run([node, "compile.mjs"], directory)
+    if done.returncode != 0 or not (directory / "bytecode.zip").exists():
+        errors = [line for line in done.stderr.splitlines() if "Error" in line]
+        raise ConfigError(f"{node} could not run Pyodide to compile the site. {''.join(errors[-1:]):.200}")
+
+
+def _run(command: list[str], directory: Path) -> subprocess.CompletedProcess[str]:
     try:
-        command = [node, "compile.mjs"]
-        done = subprocess.run(  # noqa: S603
-            command, cwd=directory, capture_output=True, timeout=MAX_COMPILE_SECONDS, check=False
+        return subprocess.run(  # noqa: S603
+            command,
+            cwd=directory,
+            capture_output=True,
+            errors="replace",
+            timeout=MAX_COMPILE_SECONDS,
+            check=False,
         )
     except (OSError, subprocess.TimeoutExpired) as error:
-        return f"Node.js did not finish: {error}"
-    if done.returncode != 0 or not (directory / "bytecode.zip").exists():
-        errors = [line for line in done.stderr.decode(errors="replace").splitlines() if "Error" in line]
-        return f"this Node.js cannot run Pyodide; a newer one may. {''.join(errors[-1:]):.200}"
-    return ""
+        raise ConfigError(f"Node.js did not finish: {error}") from None
 
 
 def _replace_cached(result: Path, cached: Path) -> None:

@@ -71,7 +71,7 @@ def fetch(packages: Sequence[Package], cache: Path) -> None:
         return
     needs = "the first build downloads the site's JavaScript libraries from the npm registry"
     if (npm := shutil.which("npm")) is None:
-        raise ConfigError(f"npm is not installed, and {needs}: install Node.js, which includes npm")
+        raise ConfigError(f"npm is not installed, and {needs}: install Node.js 26, which includes npm")
     cache.mkdir(parents=True, exist_ok=True)
     with TemporaryDirectory(dir=cache) as temporary:
         command = [npm, "pack", "--ignore-scripts", "--loglevel=error", "--pack-destination", temporary]

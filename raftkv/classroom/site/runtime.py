@@ -73,8 +73,8 @@ def _downloaded(
 ) -> dict[str, bytes]:
     """Return the files of raftkv.zip: what the page needs of ``package``, with the bytecode.
 
-    ``bytecode`` has only the modules that the page imports, or is empty if nothing was compiled. Their
-    sources are kept too, because reports and the hidden bugs of an exercise read them.
+    ``bytecode`` has only the modules that the page imports. Their sources are kept too, because reports
+    and the hidden bugs of an exercise read them.
     """
     offered = {lesson.name for lesson in lessons}
     other_exercises = [one.name for one in EXERCISES_DIRECTORY.glob("ex*") if one.name not in offered]
@@ -84,10 +84,9 @@ def _downloaded(
     files = {}
     for path, data in package.items():
         within_raftkv = path.removeprefix("raftkv/")
-        is_never_imported = bool(compiled) and path not in compiled
         if within_raftkv.startswith(left_out):
             continue
-        if is_never_imported and within_raftkv.startswith(ONLY_IF_IMPORTED):
+        if path not in compiled and within_raftkv.startswith(ONLY_IF_IMPORTED):
             continue
         files[path] = data
         if path in compiled:
@@ -110,7 +109,7 @@ def _standard_library(archive: bytes, bytecode: Mapping[str, bytes]) -> dict[str
             top_module = name.partition("/")[0].removesuffix(".py")
             if compiled := bytecode.get(f"{STANDARD_LIBRARY}{name}c"):
                 files[f"{name}c"] = compiled
-            elif not bytecode or top_module not in UNUSED_STANDARD_MODULES:
+            elif top_module not in UNUSED_STANDARD_MODULES:
                 files[name] = library.read(name)
     return files
 
