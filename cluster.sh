@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs raftkv from a fresh clone. Needs only Python >= 3.11.
+# Runs raftkv from a fresh clone. Needs only Python >= 3.15.
 # On first use it creates .venv beside this file and installs raftkv into it.
 #   ./cluster.sh SUBCOMMAND ...           raftkv SUBCOMMAND ..., for each that ./cluster.sh --help lists
 # `./cluster.sh test` is not `raftkv test`. It runs raftkv's own tests:
@@ -20,22 +20,14 @@ unset PYTHONDONTWRITEBYTECODE
 
 say() { printf 'cluster.sh: %s\n' "$*" >&2; }
 die() { say "$*"; exit 1; }
-fits() { "$1" -c 'import sys; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1; }
-is_tested() { "$1" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info[:2] <= (3, 15))' >/dev/null 2>&1; }
+fits() { "$1" -c 'import sys; sys.exit(sys.version_info < (3, 15))' >/dev/null 2>&1; }
 
 find_python() {
-    for candidate in python3 python3.13 python3.12 python3.11 python3.14 python3.15; do
-        if is_tested "$candidate"; then printf '%s\n' "$candidate"; return; fi
+    for candidate in python3.15 python3; do
+        if fits "$candidate"; then printf '%s\n' "$candidate"; return; fi
     done
-    for candidate in python3 python3.16 python3.17 python3.18 python3.19; do
-        if fits "$candidate"; then
-            say "raftkv is tested on Python 3.11 to 3.15; trying $candidate, which is newer"
-            printf '%s\n' "$candidate"
-            return
-        fi
-    done
-    die "Python 3.11 or newer is needed and none was found (tried python3, python3.11 to python3.19)." \
-        "Install one, e.g. 'apt install python3 python3-venv' or from https://www.python.org/downloads/"
+    die "raftkv needs Python 3.15 or newer, as python3.15 or python3 on PATH." \
+        "Install it from https://www.python.org/downloads/ or with: uv python install 3.15"
 }
 
 has_stamp() { # a file, and the line that it must hold
@@ -65,7 +57,7 @@ make_venv() {
     if fits "$python" && grep -qsF "$python" "$venv/bin/pip" && venv_suits_python; then return; fi
     may_clear_venv ||
         die "$venv is a link or was not made by this script, and raftkv cannot be installed there:" \
-            "that needs an environment made at this path, with pip and a supported Python. Nothing was changed." \
+            "that needs an environment made at this path, with pip and Python 3.15. Nothing was changed." \
             "Rename it and try again, or install raftkv into your own environment with: pip install -e ."
     base=$(find_python)
     if [ -e "$venv/.installed-run" ]; then say ".venv has moved, or its Python has changed"; fi
@@ -75,7 +67,7 @@ make_venv() {
     : >"$mark"
     rm -rf "$venv"/.installed-* "$venv/.python" "${venv:?}"/*
     "$base" -P -m venv "$venv" >&2 ||
-        die "$base could not make a virtual environment (on Debian and Ubuntu: apt install python3-venv)."
+        die "$base could not make a virtual environment (on Debian and Ubuntu: apt install python3.15-venv)."
 }
 
 needs_compiler='failed building wheel|failed.wheel.build|could not build wheels|(c|rust|working) compiler|rust package manager'
@@ -88,8 +80,8 @@ pip() { # a progress message, then pip's arguments; pip's output is shown only i
     if grep -qiE "$needs_compiler" "$venv/install.log"; then
         die "a package has no wheel for $("$python" --version) on this system, and pip could not compile it" \
             "(log: $venv/install.log). Install a compiler and Python's headers (on Debian and Ubuntu:" \
-            "apt install build-essential python3-dev; some packages need Rust too)." \
-            "If that Python is newer than 3.15, you can instead install an older one, and delete $venv."
+            "apt install build-essential python3.15-dev; some packages need Rust too)." \
+            "If that Python is newer than 3.15, you can instead install 3.15, and delete $venv."
     fi
     die "pip could not install it (log: $venv/install.log). Is the package index reachable from here?"
 }

@@ -63,10 +63,10 @@ def machine(tmp_path):
 @pytest.mark.parametrize(
     ("pythons", "chosen"),
     [
-        ({"python3": 15, "python3.13": 13}, 15),
-        ({"python3": 16, "python3.14": 14}, 14),
+        ({"python3": 15}, 15),
+        ({"python3": 11, "python3.15": 15}, 15),
+        ({"python3": 16, "python3.15": 15}, 15),
         ({"python3": 16}, 16),
-        ({"python3": 9, "python3.17": 17}, 17),
     ],
 )
 def test_a_claimed_python_is_preferred_and_a_newer_one_is_tried(machine, pythons, chosen):
@@ -75,9 +75,19 @@ def test_a_claimed_python_is_preferred_and_a_newer_one_is_tried(machine, pythons
     assert machine.run().stdout == f"installed for 3.{chosen}\n"
 
 
-@pytest.mark.parametrize(("minor", "is_rebuilt"), [(12, False), (13, True)])
+def test_an_older_python_gets_one_message_and_the_environment_stays(machine):
+    machine.install("python3", 15)
+    machine.run()
+    machine.install("python3", 14)
+    done = machine.run()
+    (message,) = done.stderr.splitlines()
+    assert done.returncode == 1 and "needs Python 3.15" in message
+    assert (machine.checkout / ".venv/bin/raftkv").exists()
+
+
+@pytest.mark.parametrize(("minor", "is_rebuilt"), [(15, False), (16, True)])
 def test_only_another_minor_version_rebuilds_the_environment(machine, minor, is_rebuilt):
-    machine.install("python3", 12)
+    machine.install("python3", 15)
     machine.run()
     machine.run()
     machine.install("python3", minor)
@@ -149,7 +159,7 @@ def test_a_users_environment_is_never_emptied(machine, is_link, options, files):
 
 
 def test_an_ordinary_call_starts_no_python_of_its_own(machine):
-    machine.install("python3", 12)
+    machine.install("python3", 15)
     for _ in range(3):
         assert machine.run().returncode == 0
     assert (machine.home / "calls").read_text() == ""

@@ -5,8 +5,10 @@ import gzip
 import hashlib
 import json
 import re
+import shutil
 import subprocess
 import sys
+import tomllib
 from io import BytesIO
 from itertools import product
 from pathlib import Path
@@ -25,9 +27,11 @@ from raftkv.classroom.site.chapter import read_chapters
 from raftkv.classroom.site.front import SERVERS, FrontCluster, play_clicks
 from raftkv.classroom.site.packages import Package, fetch
 from raftkv.classroom.site.playground import MAX_MOVES
+from raftkv.classroom.site.program_recording import split_off
 from raftkv.classroom.site.recording import record_demonstration, record_trace
 from raftkv.cli.main import main
 from raftkv.errors import ConfigError
+from tests.checkout import ROOT
 from tests.classroom.answers import COUNTS_OLD_TERMS
 from tests.examples import scaled
 from tests.programs import require
@@ -367,14 +371,40 @@ def test_the_page_gets_bytecode_for_what_it_imports_and_the_modules_that_an_answ
 
 
 @pytest.mark.e2e
-@pytest.mark.parametrize("node", [None, sys.executable])
-def test_without_a_usable_node_the_page_gets_all_sources(tmp_path, monkeypatch, caplog, node):
+def test_ruff_holds_every_module_of_the_site_to_the_browsers_python(tmp_path):
     require("npm")
-    monkeypatch.setattr(bytecode, "shutil", SimpleNamespace(which=lambda _: node))
-    standard, own = runtime_names(tmp_path)
-    assert "typing.py" in standard and "raftkv/server/state/machine.py" in own
-    assert not [name for name in standard | own if name.endswith(".pyc")]
-    assert "the site will start more slowly" in caplog.text
+    (pyodide,) = (one for one in packages.pinned() if one.name == "pyodide")
+    settings = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["ruff"]
+    assert set(settings["per-file-target-version"].values()) == {f"py{pyodide.version.partition('.')[0]}"}
+
+    _, archived = runtime_names(packages.cache_directory())
+    shipped = {name for name in archived if name.startswith("raftkv/") and name.endswith(".py")}
+    shipped |= {f"raftkv/classroom/site/programs/{name}" for name in split_off([])["sources"]}
+    shutil.copy(ROOT / "pyproject.toml", tmp_path)
+    for name in (*shipped, "raftkv/cli/main.py"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text("lazy import json\n")
+    command = [sys.executable, "-m", "ruff", "check", "--exit-zero", "--output-format=json"]
+    findings = json.loads(subprocess.check_output(command, cwd=tmp_path))
+    refused = {Path(one["filename"]) for one in findings if one["code"] == "invalid-syntax"}
+    assert {path.relative_to(tmp_path).as_posix() for path in refused} == shipped
+
+
+@pytest.mark.parametrize(
+    ("script", "message"),
+    [
+        (None, "needs Node.js 26 or newer, but none is installed"),
+        ("echo v24.1.0", "needs Node.js 26 or newer, but .*node is v24.1.0"),
+        ("echo v26.0.0; echo 'RangeError: no memory' >&2", "could not run Pyodide.*RangeError: no memory"),
+    ],
+)
+def test_a_missing_old_or_failing_node_is_explained(tmp_path, monkeypatch, script, message):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    if script:
+        (tmp_path / "node").write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / "node").chmod(0o755)
+    with pytest.raises(ConfigError, match=message):
+        bytecode.compile_imported({"python_stdlib.zip": b""}, b"", tmp_path)
 
 
 @pytest.mark.e2e

@@ -16,7 +16,7 @@ NAME = f"raftkv-{raftkv.__version__}"
 
 TOP_LEVEL_FILES = (
     *("CHANGELOG.md", "CONTRIBUTING.md", "LICENSE", "MANIFEST.in", "README.md", "SECURITY.md"),
-    *("cluster.sh", "constraints.txt", "mkdocs.yml", "pyproject.toml", "requirements.txt"),
+    *(".python-version", "cluster.sh", "constraints.txt", "mkdocs.yml", "pyproject.toml", "requirements.txt"),
 )
 """The project's own files at the root of a checkout, where its user keeps files too."""
 

@@ -5,7 +5,7 @@
 ``requirements.txt`` has the runtime and build dependencies and the extras for certificates and JWT, with
 hashes. ``constraints.txt`` has the version of every test tool, of which each test level installs a part.
 
-It needs uv (``pip install uv``), which resolves versions for all platforms and Pythons. Pinned versions are
+It needs uv (``pip install uv``), which resolves versions for all platforms. Pinned versions are
 kept unless they no longer fit or ``--upgrade`` is given.
 """
 
@@ -22,14 +22,8 @@ CONSTRAINTS = ROOT / "constraints.txt"
 EXTRAS = ("certs", "jwt")
 """The extras that a member uses; the others are for tools."""
 
-PIP = "pip>=25.1"
+PIP = "pip>=26.3"
 """A pip that installs dependency groups."""
-
-INTEL_MAC = "sys_platform == 'darwin' and platform_machine == 'x86_64'"
-OTHER_SYSTEMS = "sys_platform != 'darwin' or platform_machine != 'x86_64'"
-
-WITHOUT_INTEL_MAC_WHEELS = {"bcrypt": "5.1", "cryptography": "49"}
-"""The first versions that an Intel Mac would have to compile with Rust. It gets earlier ones."""
 
 
 def pinned(file: Path = LOCK) -> dict[str, str]:
@@ -51,11 +45,8 @@ def write_pins(file: Path, requirements: list[str], *options: str) -> None:
 
 def main() -> None:
     extras = [f"--extra={extra}" for extra in EXTRAS]
-    by_system = []
-    for name, version in WITHOUT_INTEL_MAC_WHEELS.items():
-        by_system += [f"{name}<{version}; {INTEL_MAC}", f"{name}>={version}; {OTHER_SYSTEMS}"]
-    write_pins(LOCK, [*PROJECT["build-system"]["requires"], *by_system], "--generate-hashes", *extras)
-    write_pins(CONSTRAINTS, [PIP, *by_system], "--extra=test", f"--constraint={LOCK.name}")
+    write_pins(LOCK, PROJECT["build-system"]["requires"], "--generate-hashes", *extras)
+    write_pins(CONSTRAINTS, [PIP], "--extra=test", *extras, f"--constraint={LOCK.name}")
 
 
 if __name__ == "__main__":

@@ -23,13 +23,11 @@ SETUP = """\
 set -euo pipefail
 cd "${{AUTOGRADER:-/autograder}}/source"
 install() {{ apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install -y "$@"; }}
-python=python3
-if ! python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))'; then
-    python=python3.11
-    install python3.11
-fi
-"$python" -c 'import ensurepip' || install "$python-venv"
-"$python" -m venv venv
+# The base image's Python is too old for raftkv, so uv downloads another.
+python3 -c 'import ensurepip' || install python3-venv
+python3 -m venv installer
+installer/bin/python -m pip install uv
+UV_PYTHON_INSTALL_DIR=$PWD/python installer/bin/uv venv --python 3.15 --seed venv
 venv/bin/python -m pip install {wheel}
 {tools}"""
 
@@ -53,10 +51,10 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v6
-      - uses: actions/setup-python@v6
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
         with:
-          python-version: "3.14"
+          python-version: "3.15"
       - name: Install raftkv
         run: python -P -m pip install .github/{wheel}
       - name: Grade
@@ -70,7 +68,7 @@ jobs:
 README = """\
 # Raft assignment
 
-You need Python 3.11 or newer. Clone this repository, and install raftkv from it:
+You need Python 3.15 or newer. Clone this repository, and install raftkv from it:
 
     python3 -m venv ../raftkv-env
     source ../raftkv-env/bin/activate
