@@ -15,7 +15,7 @@ from raftkv.classroom.exercise import lessons
 from raftkv.cli.main import main
 from raftkv.lab.cluster import free_ports
 from raftkv.server import EmbeddedMember
-from tests.platform import wine
+from tests.platform import backport, wine
 from tests.programs import SKIP_PREFIX, WINDOWS_PYTHON, require
 
 pytestmark = [pytest.mark.e2e, pytest.mark.xdist_group("wine")]
@@ -40,6 +40,8 @@ def site(tmp_path_factory):
     subprocess.run(build, check=True, capture_output=True)
     with zipfile.ZipFile(next(directory.glob("*.whl"))) as wheel:
         wheel.extractall(installed)
+    if wine.version() == "3.14":
+        backport.rewrite(installed)
     shutil.copy(HERE / "wine_sitecustomize.py", installed / "sitecustomize.py")
     wine.start_server()
     site = wine.windows_path(installed)

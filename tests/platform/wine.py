@@ -17,10 +17,10 @@ import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-VERSION = "3.11"
-"""Python 3.12 crashes Wine 8 in ``platform.platform()``."""
+VERSIONS = "python>=3.14,<3.16"
+"""micromamba takes the newest that it can get. For 3.14, see ``backport.py``."""
 
-HOME = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "raftkv", f"windows-python-{VERSION}")
+HOME = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "raftkv", "windows-python")
 PYTHON, STAMP = HOME / "python" / "python.exe", HOME / "installed"
 SECONDS = 240
 END = b"\0end of output\0"
@@ -34,6 +34,12 @@ def requirements():
 
 def is_installed():
     return STAMP.exists() and STAMP.read_text(encoding="utf-8").split("\n") == requirements()
+
+
+def version():
+    """Return the version of the installed Python, such as "3.15"."""
+    (record,) = (PYTHON.parent / "conda-meta").glob("python-3.*.json")
+    return ".".join(record.name.removeprefix("python-").split(".")[:2])
 
 
 def environment(**more):
@@ -95,10 +101,10 @@ def main():
         sys.exit(f"the Windows Python for the tests needs {' and '.join(missing)} on PATH")
     shutil.rmtree(HOME, ignore_errors=True)
     create = ["micromamba", "create", "--yes", "--quiet", "--prefix", PYTHON.parent, "--platform", "win-64"]
-    create += ["--override-channels", "--channel", "conda-forge", f"python={VERSION}"]
+    create += ["--override-channels", "--channel", "conda-forge", VERSIONS]
     subprocess.run(create, stdin=subprocess.DEVNULL, check=True)
     install = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--upgrade"]
-    install += ["--platform", "win_amd64", "--python-version", VERSION, "--only-binary", ":all:"]
+    install += ["--platform", "win_amd64", "--python-version", version(), "--only-binary", ":all:"]
     subprocess.run([*install, "--target", PYTHON.parent / "Lib/site-packages", *requirements()], check=True)
     start_server()
     subprocess.run(["wineserver", "-k"], env=environment(), check=False)
