@@ -44,7 +44,7 @@ SOURCE_READERS = ("test_tidy.py", "test_seam.py")
 """Files whose tests parse all source files. They share a worker, which then parses each file once."""
 
 YOUNG_OBJECTS = 20_000
-"""New objects between garbage collections. Python 3.11's 700 would cost a tenth of the tests' time."""
+"""New objects between garbage collections. With Python's default, collections slow the tests down."""
 
 DEPRECATIONS = ("DeprecationWarning", "PendingDeprecationWarning", "FutureWarning")
 """Warnings that are errors only in CI, since a user may have a newer Python or library than CI has."""
@@ -68,7 +68,7 @@ def pytest_addoption(parser):
     ):
         parser.addoption(level.option, action="store_true", help=text)
     parser.addoption("--beyond-default", action="store_true", help="leave out the tests of --default")
-    parser.addoption("--eager-tasks", action="store_true", help="use eager tasks in tests/client (3.12+)")
+    parser.addoption("--eager-tasks", action="store_true", help="use eager tasks in tests/client")
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -179,17 +179,6 @@ def test_iteration_over_a_sorted_set_is_allowed() -> None:
     assert list(walks_over_sets(ast.parse("for x in sorted({1, 2}): pass"))) == []
 
 
-def test_a_group_with_a_possessive_quantifier_is_atomic() -> None:
-    """Before Python 3.11.5, ``(?:...)*+`` keeps what its last, failed repetition consumed."""
-    found = [
-        f"{path.relative_to(ROOT)}: {line.strip()}"
-        for path in SOURCES
-        for line in path.read_text(encoding="utf-8").splitlines()
-        if re.search(r"\(\?:.*[^\\]\)[*+?]\+", line)
-    ]
-    assert found == []
-
-
 def test_citations_of_the_thesis_are_the_listed_ones() -> None:
     cited = {
         f"{found['what'].lower()}{found['number']}": path.relative_to(ROOT)

@@ -11,7 +11,7 @@ HARMLESS_EVENTS = frozenset(
         "builtins.input/result",
         "compile",
         "exec",  # dataclasses and named tuples are built with it
-        "function.__new__",  # from Python 3.14 on, they read their annotations with it
+        "function.__new__",  # they read their annotations with it
         "import",  # the sandbox has no finder that reads a file
         "object.__getattr__",
         "os.putenv",
@@ -19,7 +19,7 @@ HARMLESS_EVENTS = frozenset(
         "pdb.Pdb",  # doctest makes one
         "pickle.find_class",
         "sys._getframe",
-        "sys._getframemodulename",  # named tuples use it from Python 3.12 on
+        "sys._getframemodulename",  # named tuples use it
         "sys.setprofile",  # the call log traces which line returns
         "sys.settrace",  # the search for the wrong line traces every line
         "sys.unraisablehook",

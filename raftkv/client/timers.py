@@ -1,10 +1,6 @@
 """Timers for the asyncio client, which runs on the application's event loop.
 
-They differ from asyncio's in two ways:
-
-- They run in real time while a test freezes the loop's clock.
-- A timeout works in the cleanup of a cancelled task. Before Python 3.11.3, asyncio's raises CancelledError
-  there.
+Unlike asyncio's, they run in real time while a test freezes the loop's clock.
 """
 
 import asyncio

@@ -52,7 +52,7 @@ def may_be_own_process(pid: int) -> bool:
 
 def usable_cores() -> int:
     """Return the number of cores that this process can keep busy, given its CPU affinity and CPU quotas."""
-    allowed = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    allowed = os.process_cpu_count() or 1
     return min([allowed, *_cpu_quotas()])
 
 

@@ -24,7 +24,6 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from types import CodeType, FrameType
-from typing import Any
 
 from raftkv.platform import isolation
 
@@ -144,7 +143,7 @@ def _ticker() -> None:
 
 @cache
 def _monitor_loops() -> None:
-    monitoring: Any = vars(sys)["monitoring"]  # since Python 3.12
+    monitoring = sys.monitoring
 
     def on_jump(code: CodeType, _source: int, _target: int) -> object:
         if code.co_filename.startswith((*_LIBRARIES, "<frozen ")):

@@ -4,7 +4,6 @@
 much of the standard library with the working directory in front. A user's ``socket.py`` would break it.
 """
 
-import multiprocessing
 import os
 import signal
 import sys
@@ -46,10 +45,8 @@ class _Context(SpawnContext):
     Process = _Worker
 
 
-def context(*, may_fork: bool = False) -> BaseContext:
-    """Return the context for a pool of new Pythons. ``may_fork`` allows forks where those are the default."""
-    if may_fork and multiprocessing.get_start_method() == "fork":
-        return multiprocessing.get_context("fork")
+def context() -> BaseContext:
+    """Return the context for a pool of new Pythons."""
     if sys.platform != "win32":
         with _starting():
             resource_tracker.ensure_running()  # one more Python, which the pool's first lock would start

@@ -77,7 +77,6 @@ def message_class(cls: type[T]) -> type[T]:
     A process uses few of the API's messages, and compiling all took a tenth of a member's start.
     """
     cls.__hash__ = None  # type: ignore[assignment,method-assign]
-    cls.__init__ = lambda _: None  # type: ignore[assignment,method-assign]  # Python 3.14.1 needs one
     cls = dataclasses.dataclass(cls, slots=True, init=False, repr=False, eq=False)
     for name in _GENERATED:
         setattr(cls, name, _Deferred(cls, name))

@@ -26,10 +26,7 @@ MAX_NESTING = 150
 """Nested messages; more raise InvalidRequest. The deepest txn that a member serves needs 130."""
 
 MAX_UNKNOWN_DEPTH = 10_000
-"""Nested values in an unknown field, as in Go; more raise InvalidRequest.
-
-Before Python 3.14, the parser gives up earlier.
-"""
+"""Nested values in an unknown field, as in Go; more raise InvalidRequest."""
 
 MAX_PARTS = 20_000
 _MARKS = b",", b"{", b"["

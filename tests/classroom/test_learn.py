@@ -568,7 +568,7 @@ def test_a_long_check_shows_its_progress(workspace):
 
 
 def test_a_check_forks_without_a_warning(workspace: Path) -> None:
-    """From 3.12 on, Python warns of a fork in a process with threads."""
+    """Python warns of a fork in a process with threads."""
     (workspace / "ex02_vote.py").write_bytes(VOTES_TWICE.read_bytes())
     command = [sys.executable, "-W", "always::DeprecationWarning", "-m", "raftkv", "learn", "check", "2"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)

@@ -13,7 +13,6 @@ from io import BytesIO
 from itertools import product
 from pathlib import Path
 from random import Random
-from types import SimpleNamespace
 from zipfile import ZipFile
 
 import pytest

@@ -109,7 +109,6 @@ def test_no_clock_follows_a_frozen_one_or_uses_up_a_mock():
 
 
 async def test_timeouts_work_in_the_cleanup_of_a_cancelled_task(silent_url):
-    """This can fail only before Python 3.11.3."""
     outcomes = []
 
     async def work(client):

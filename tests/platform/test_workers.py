@@ -28,7 +28,7 @@ pytestmark = pytest.mark.slow
     ],
 )
 def test_usable_cores_respect_affinity_and_quotas(monkeypatch, tmp_path, own, files, cores):
-    monkeypatch.setattr(os, "sched_getaffinity", lambda _: {0, 2, 5, 7}, raising=False)
+    monkeypatch.setattr(os, "process_cpu_count", lambda: 4)
     monkeypatch.setattr(platform, "OWN_CGROUPS", tmp_path / "own")
     monkeypatch.setattr(platform, "CGROUP_ROOT", tmp_path)
     for name, text in (files | ({"own": own} if own else {})).items():

@@ -12,7 +12,7 @@ from xml.etree import ElementTree
 from raftkv.classroom.claims import cite
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.class_page import class_page, projector_page
-from raftkv.classroom.grading.judge import GRADER_PYTHON, Grade, total
+from raftkv.classroom.grading.judge import Grade, total
 from raftkv.classroom.grading.review import printable, review
 from raftkv.classroom.grading.spreadsheet import SEPARATORS, write_csv
 
@@ -27,10 +27,7 @@ WITHOUT_TWIST = "The answer was graded as standard Raft, without a twist."
 
 CLEARS_TWIST = "If you have a twist, choose it again after the following command."
 
-ON_GRADER_PYTHON = (
-    f"The grader runs {GRADER_PYTHON}. If your own Python is newer and shows no error, replace the syntax, "
-    "the name or the library that the grader lacks."
-)
+ON_IMPORTS = "If the import works on your computer, replace the library, which the grader lacks."
 
 NOT_GRADED = "Not graded, so your teacher has to decide:"
 
@@ -55,9 +52,9 @@ def explained(grade: Grade) -> str:
         standard = f" {WITHOUT_TWIST} {CLEARS_TWIST}"
     again = f" {TO_REPRODUCE}raftkv learn check {grade.exercise}{twist}{seed}" if grade.rule else ""
     stage = f"Stage {grade.stage}: " if grade.stage else ""
-    python = f" {ON_GRADER_PYTHON}" if grade.version_error else ""
-    undecided = f"{NOT_GRADED} " if grade.version_error else ""
-    return f"{undecided}{stage}{rule}{grade.why}{place}{python}{standard}{again}"
+    imports = f" {ON_IMPORTS}" if grade.import_error else ""
+    undecided = f"{NOT_GRADED} " if grade.import_error else ""
+    return f"{undecided}{stage}{rule}{grade.why}{place}{imports}{standard}{again}"
 
 
 def name_of(grade: Grade) -> str:

@@ -7,7 +7,6 @@ time.
 
 import gc
 import re
-import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ProcessPoolExecutor
@@ -24,7 +23,6 @@ from raftkv.classroom.answer import Endless
 from raftkv.classroom.claims import CONTRACT, LOADS, NO_EXCEPTION, WRITTEN
 from raftkv.classroom.exercise import Lesson, Submission, lessons
 from raftkv.classroom.explain import plainer
-from raftkv.classroom.grading.newer_python import may_need_newer_python
 from raftkv.classroom.grading.package import write_copy
 from raftkv.classroom.grading.questions import Examiner, Question, mixed
 from raftkv.classroom.grading.remote import STOPPED
@@ -56,10 +54,11 @@ SANDBOX_ERRORS = (
 )
 """The starts of the names of exceptions that an answer may owe to the sandbox, which has no files."""
 
+IMPORT_ERRORS = ("ImportError: ", "ModuleNotFoundError: ")
+"""The starts of the errors that an answer may owe to a library that the grader lacks."""
+
 PLACE = re.compile(r"(?P<file>\w+\.py)(?::(?P<line>\d{1,6}))? (?P<method>.{1,100})")
 """Matches ``file.py:12 method`` and ``file.py method``."""
-
-GRADER_PYTHON = f"Python {sys.version_info.major}.{sys.version_info.minor}"
 
 T = TypeVar("T")
 
@@ -93,8 +92,8 @@ class Grade(NamedTuple):
     """The first stage that failed, in an exercise that has stages."""
     stopped: str = ""
     """Why the sandbox stopped the answer, if it did."""
-    version_error: str = ""
-    """The answer's error, if a newer Python than the grader's, or another library, may not raise it."""
+    import_error: str = ""
+    """The answer's error, if it imports something that the grader lacks and the student may have."""
     right_under: str = ""
     """Another twist than the student's, under which the failed answer is right. For the teacher only."""
 
@@ -106,7 +105,7 @@ class Grade(NamedTuple):
     @property
     def is_undecided(self) -> bool:
         """Whether the teacher must look at the answer before it has a grade. ``points`` is not final."""
-        return bool(self.stopped or self.version_error) or is_undecided(self.student, self.exercise)
+        return bool(self.stopped or self.import_error) or is_undecided(self.student, self.exercise)
 
 
 class Outcome(NamedTuple):
@@ -159,7 +158,7 @@ def grade(
         starts = range(0, len(students), size)
         batches = [(students[start : start + size], number) for start in starts for number in exercises]
         results = []
-        with ProcessPoolExecutor(jobs, workers.context(may_fork=True)) as pool:
+        with ProcessPoolExecutor(jobs, workers.context()) as pool:
             graded = pool.map(grade_batch, batches)
             progress(0)
             for batch in graded:
@@ -185,7 +184,7 @@ def total(points: Iterable[float]) -> float:
 
 
 def stop_warnings(grades: Sequence[Grade]) -> list[str]:
-    """Return a warning for each answer that the sandbox or the grader's Python stopped, but may be right."""
+    """Return a warning for each answer that the sandbox or a failed import stopped, but may be right."""
     warnings = []
     for one in grades:
         result = f"{one.student.id}: {lessons()[one.exercise].name}.py is not graded, because"
@@ -194,11 +193,11 @@ def stop_warnings(grades: Sequence[Grade]) -> list[str]:
                 f"{result} {one.stopped} "
                 "It may be right otherwise: remove the cause in a copy, and grade that."
             )
-        elif one.version_error:
+        elif one.import_error:
             place = f" at {one.place}" if one.place else ""
             warnings.append(
-                f"{result} {GRADER_PYTHON} reports an error{place}: {one.version_error} "
-                "If the student has used a newer Python or a further library, grade with that."
+                f"{result} an import fails{place}: {one.import_error} "
+                "If the student has used a further library, install it and grade again."
             )
     return warnings
 
@@ -279,7 +278,7 @@ def _grade(
         comparison.insert(0, f"Expected: {plainer(failure.expected)}")
     short_script = failure.script if len(failure.script) <= MAX_EXAMPLE_STEPS else ()
     case = failure.state or short_script
-    is_version_error = claim in (LOADS, NO_EXCEPTION) and may_need_newer_python(failure.detail, source)
+    is_import_error = claim in (LOADS, NO_EXCEPTION) and failure.detail.startswith(IMPORT_ERRORS)
     is_sandbox_error = claim == NO_EXCEPTION and failure.detail.startswith(SANDBOX_ERRORS)
     is_stopped = claim == STOPPED or is_sandbox_error or failure.detail == WITHHELD
     failed = grade._replace(
@@ -292,7 +291,7 @@ def _grade(
         example=(*case, *comparison),
         stage=found.stage,
         stopped=failure.detail if is_stopped else "",
-        version_error=failure.detail if is_version_error else "",
+        import_error=failure.detail if is_import_error else "",
     )
     if try_twists and claim not in (LOADS, WRITTEN, STOPPED):  # those fail under any twist
         failed = failed._replace(right_under=_other_twist(lesson, student, source, launcher, salt))

@@ -96,8 +96,7 @@ def _forbidden(what: str, stop: Stop) -> Callable[..., NoReturn]:
 def _hook(stop: Stop) -> Callable[[str, tuple[Any, ...]], None]:
     """Return the audit hook, which calls ``stop`` at any event that is not known to be harmless."""
 
-    # A submission can rebind globals and, from Python 3.13 on, the variables of a closure. It cannot reach
-    # the hook's defaults.
+    # A submission can rebind globals and the variables of a closure. It cannot reach the hook's defaults.
     def on_event(
         event: str,
         arguments: tuple[Any, ...],

@@ -210,7 +210,7 @@ def _archive(file: Path | BytesIO, above: Parts) -> list[Upload]:
 
 def _name_of(member: ZipInfo) -> str:
     """Return the name of an archive's member. Each can have another encoding."""
-    is_from_extra_field = member.filename != member.orig_filename.replace(os.sep, "/")  # since Python 3.12
+    is_from_extra_field = member.filename != member.orig_filename.replace(os.sep, "/")
     if member.flag_bits & UTF8_NAME or is_from_extra_field:
         return member.filename
     return decode_name(member.filename.encode(ZIP_CODE_PAGE), ZIP_CODE_PAGE)

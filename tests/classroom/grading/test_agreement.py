@@ -245,7 +245,7 @@ def test_a_library_runs_nothing_from_the_teachers_directory_and_changes_no_file(
     lines = {"own": "import teachers", "program": "import venv.__main__", "web": "import antigravity"}
     answers = {name: quiz(line) for name, line in lines.items()}
     own, program, web = grade(hand_in(tmp_path / "class", answers, "ex00_tape.py"), [0], "salt", 1)
-    assert "No module named 'teachers'" in own.version_error
+    assert "No module named 'teachers'" in own.import_error
     assert program.is_right and web.is_right
 
 

@@ -1,29 +1,18 @@
-"""An answer from the browser's Python keeps its points on the grader's, or the result names that version.
-
-CI runs this file on the oldest Python, on the browser's, and on the newest. On 3.12 it runs one test.
-"""
+"""An answer may use all of the language. Only a failed import leaves it without a grade."""
 
 import json
 import re
-import sys
 from html import escape
-from importlib import import_module
 
 import pytest
 
 from raftkv.classroom.exercise import lessons
-from raftkv.classroom.grading import autograder, kit
-from raftkv.classroom.grading.formats import explained
+from raftkv.classroom.grading import autograder
 from raftkv.classroom.grading.judge import grade, stop_warnings
-from raftkv.classroom.grading.newer_python import NEWER_NAMES
-from raftkv.classroom.verdict import check_source
 from raftkv.cli.main import main
-from tests.checkout import ROOT
 from tests.classroom.grading.submissions import hand_in
 
 pytestmark = pytest.mark.slow
-
-PYTHON = f"Python {sys.version_info.major}.{sys.version_info.minor}"
 
 IMPORTS = "import ast, collections, dataclasses, enum, functools, inspect, random, typing\n"
 
@@ -95,6 +84,14 @@ found, (T, Ts) = Queue.first.__annotations__, Queue.first.__type_params__
 assert list(found.values()) == [T, int, *Queue.__type_params__, *Ts, T]
 """
 
+NEW_SYNTAX = """\
+type Term = int
+class Box[T = int]: ...
+f"{"a"}", t"{1}", [*one for one in ()]
+try: pass
+except KeyError, OSError: pass
+"""
+
 LATE_IMPORTS = """\
 random.Random("text").random(), ast.unparse(ast.parse("a")), collections.Counter("ab").most_common(1)
 import urllib.parse
@@ -106,16 +103,17 @@ def grades_of(directory, number, answers):
     return {one.student.id: one for one in grade(students, [number], "salt", 2)}
 
 
-def test_right_answers_from_other_pythons_get_their_points(tmp_path):
+def test_right_answers_get_their_points(tmp_path):
     starts = {
         "late": IMPORTS + LATE_ANNOTATIONS,
         "read": IMPORTS + READ_ANNOTATIONS,
         "postponed": POSTPONED,
         "imports": IMPORTS + LATE_IMPORTS,
         "deep": f"total = {' + '.join(['len([])'] * 1200)}\n",
+        "generic": GENERIC,
+        "syntax": NEW_SYNTAX,
+        "lazy": "lazy import csv\nlazy from fractions import Fraction\ncsv.reader([]), Fraction(1)\n",
     }
-    if sys.version_info >= (3, 12):
-        starts["generic"] = GENERIC
     grades = grades_of(tmp_path, 0, {name: start + lessons()[0].answer for name, start in starts.items()})
     assert {name: one.why for name, one in grades.items()} == dict.fromkeys(starts, "")
     assert stop_warnings(list(grades.values())) == []
@@ -131,11 +129,6 @@ def test_a_method_may_define_a_class_that_names_itself(tmp_path):
     assert grades_of(tmp_path, 2, {"anna": answer})["anna"].why == ""
 
 
-def test_learn_check_is_as_strict_as_its_python():
-    verdict = check_source(0, IMPORTS + LATE_ANNOTATIONS + lessons()[0].answer)
-    assert verdict["right"] == (sys.version_info >= (3, 14)), verdict["report"]
-
-
 def test_ordinary_mistakes_are_reported_with_their_line_and_no_warning(tmp_path):
     right = lessons()[2].answer
     line = next(number for number, text in enumerate(right.splitlines(), 1) if "free = " in text)
@@ -149,7 +142,7 @@ def test_ordinary_mistakes_are_reported_with_their_line_and_no_warning(tmp_path)
         "default": "def newest(entry: Missing = missing): ...\n" + right,
         "stub": lessons()[2].stub.read_text(encoding="utf-8"),
         "empty": "",
-        "syntax": "def f(:",
+        "syntax": "print(f'{1}')\ndef f(:",
         "indent": "x = 1\n  y = 2\n",
     }
     grades = grades_of(tmp_path, 2, mistakes)
@@ -162,76 +155,17 @@ def test_ordinary_mistakes_are_reported_with_their_line_and_no_warning(tmp_path)
     assert grades["attribute"].place.startswith(f"ex02_vote.py:{line} ")
     assert grades["default"].place.startswith("ex02_vote.py:1 ")
     assert stop_warnings(list(grades.values())) == []
-    assert not any(PYTHON in explained(one) for one in grades.values())
 
 
-FROM_A_FUTURE_PYTHON = {
-    "SyntaxError": "lazy import csv?",
-    "ImportError": "from typing import NotInventedYet",
-    "AttributeError": "import itertools; vars(itertools).pop('batched', None); itertools.batched",
-    "NameError": "from typing import *; globals().pop('override', None); override",
-}
-
-
-@pytest.mark.parametrize("number", [0, 2, 13])
-def test_newer_syntax_and_names_are_reported_with_the_graders_python(number, tmp_path):
-    answers = {error: f"x = 1\n{line}\n" for error, line in FROM_A_FUTURE_PYTHON.items()}
-    if sys.version_info >= (3, 15):  # no later syntax is known
-        del answers["SyntaxError"]
-    for error, result in grades_of(tmp_path, number, answers).items():
-        (warning,) = stop_warnings([result])
-        for text in (warning, explained(result)):
-            assert PYTHON in text and f"{error}: " in text and f"{lessons()[number].name}.py:2" in text
-
-
-NEWER_SYNTAX = {
-    "def first[T](items): ...": (3, 12),
-    "type Term = int": (3, 12),
-    "f'{', '.join([])}'": (3, 12),
-    "class Box[T = int]: ...": (3, 13),
-    "t'{1}'": (3, 14),
-    "try: pass\nexcept KeyError, OSError: pass": (3, 14),
-    "lazy import json": (3, 15),
-    "[*one for one in ()]": (3, 15),
-}
-
-
-def test_newer_syntax_is_never_a_zero(tmp_path):
-    answers = {f"s{number}": f"{line}\n{lessons()[0].answer}" for number, line in enumerate(NEWER_SYNTAX)}
-    for result, version in zip(grades_of(tmp_path, 0, answers).values(), NEWER_SYNTAX.values(), strict=True):
-        assert result.is_right if sys.version_info >= version else result.is_undecided, result
-
-
-def test_a_new_name_that_resembles_an_old_one_is_no_misspelling(tmp_path):
-    added_in = {"random.binomialvariate": (3, 12), "typing.TypeIs": (3, 13), "heapq.heapify_max": (3, 14)}
-    answers = {name: f"import heapq, random, typing\n{name}\n{lessons()[0].answer}" for name in added_in}
-    grades = grades_of(tmp_path, 0, answers)
-    warned = {name for name, one in grades.items() if stop_warnings([one])}
-    assert warned == {name for name, version in added_in.items() if sys.version_info < version}
-
-
-def test_the_newer_names_are_missing_in_3_11_and_exist_in_3_15():
-    names = {(module, name) for module, text in NEWER_NAMES.items() for name in text.split()}
-    present = {(module, name) for module, name in names if hasattr(import_module(module), name)}
-    assert bool(present) == (sys.version_info >= (3, 12))
-    assert (present == names) == (sys.version_info >= (3, 15))
-
-
-def test_the_teachers_page_and_a_kit_name_the_python_for_an_import_in_a_method(tmp_path, capsys):
-    answer = lessons()[2].answer.replace("free = ", f"{FROM_A_FUTURE_PYTHON['ImportError']}; free = ")
+def test_the_teachers_page_and_a_kit_name_a_failed_import_in_a_method(tmp_path, capsys):
+    answer = lessons()[2].answer.replace("free = ", "from typing import NotInventedYet; free = ")
     hand_in(tmp_path / "class", {"anna": answer})
     assert main(["grade", str(tmp_path / "class"), "--out", "html"]) == 0
     page, errors = capsys.readouterr()
     (warning,) = re.findall("warning: (.*)", errors)
-    assert PYTHON in warning and "NotInventedYet" in warning and f"<li>{escape(warning)}</li>" in page
+    assert "further library" in warning and "NotInventedYet" in warning and f"<li>{escape(warning)}</li>" in page
 
     (tmp_path / "settings.json").write_text(json.dumps({"service": "classroom", "exercises": [2]}))
     assert autograder.main(str(tmp_path / "settings.json"), str(tmp_path / "class/anna")) == 1
     summary = " ".join(capsys.readouterr().out.split())
-    assert PYTHON in summary and "NotInventedYet" in summary and "typing.py" not in summary
-
-
-def test_the_kit_for_github_has_the_browsers_python():
-    packages = (ROOT / "raftkv/classroom/site/packages.txt").read_text(encoding="utf-8")
-    minor = re.search(r"^pyodide 3(\d+)\.", packages, re.M)[1]  # Pyodide 314 has Python 3.14
-    assert f'python-version: "3.{minor}"' in kit.WORKFLOW
+    assert "not graded" in summary and "NotInventedYet" in summary and "typing.py" not in summary
