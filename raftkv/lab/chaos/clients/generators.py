@@ -72,7 +72,7 @@ class Source:
         """Return a positive number that has never been used."""
         return next(self._numbers)
 
-    def written(self, key: Key) -> int:
+    def count_write(self, key: Key) -> int:
         """Count a write of a key, and return a value that is new for it: the number of its earlier writes.
 
         After ``max_writes_per_key``, a fresh key takes its place, which keeps the check fast.
@@ -88,7 +88,7 @@ class Source:
         Each key gets 0 once, which some nodes take for no value. That waits until a read has returned null:
         other nodes read a missing key as 0, and would seem to have observed that write too early.
         """
-        number = self.written(key) + 1
+        number = self.count_write(key) + 1
         if not self.has_read_null or key in self._has_zero:
             return number
         self._has_zero.add(key)
@@ -97,7 +97,7 @@ class Source:
     def value(self, key: Key) -> int:
         """Count a write of a register, and return its value."""
         is_repeated = self.mix.repeated and key == self._keys[0]
-        self.written(key)
+        self.count_write(key)
         return self.random.choice(self.mix.repeated) if is_repeated else self.unique()
 
     def _name(self, number: int) -> Key:
@@ -166,7 +166,7 @@ def _write_or_cas(source: Source, client: int) -> Request:
 
 def _add_element(source: Source, client: int) -> Request:
     key = source.key()
-    return {"type": "add", "key": key, "value": source.written(key)}
+    return {"type": "add", "key": key, "value": source.count_write(key)}
 
 
 def _add_amount(source: Source, client: int) -> Request:
@@ -180,7 +180,7 @@ def _append(source: Source, client: int) -> Request:
         if source.random.random() < APPEND_READ_SHARE:
             steps.append(["r", key, None])
         else:
-            steps.append(["append", key, source.written(key)])
+            steps.append(["append", key, source.count_write(key)])
     return {"type": "txn", "txn": steps}
 
 
@@ -202,7 +202,7 @@ def _read_and_write(source: Source, client: int) -> Request:
 
 def _lock_or_unlock(source: Source, client: int) -> Request:
     key = source.key()
-    source.written(key)  # counted, so that the key is replaced in time
+    source.count_write(key)  # counted, so that the key is replaced in time
     may_have_lock = source.seen.get((client, key))
     return {"type": "release" if may_have_lock else "acquire", "key": key, "value": client}
 

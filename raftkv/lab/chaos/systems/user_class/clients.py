@@ -44,7 +44,7 @@ def _generated(model: CustomModel, source: Source) -> Request:
     except Exception as error:
         raise ChaosError(f"the model's generate must return (f, a JSON value): {in_words(error)}") from error
     key = source.key()
-    source.written(key)  # counted, so that the key is replaced in time
+    source.count_write(key)  # counted, so that the key is replaced in time
     return {"type": str(f), "key": key, "value": value}
 
 
