@@ -1,4 +1,4 @@
-"""Workarounds for two faults of Wine 8. The tests' Windows Python imports this file as ``sitecustomize``.
+"""Workarounds for three faults of Wine 8. The tests' Windows Python imports this file as ``sitecustomize``.
 
 Wine refuses a non-blocking ``send`` while another thread's ``send`` on that socket has not returned, even if
 the other thread's bytes have already been read. Threads wake an asyncio loop by sending a byte to a socket
@@ -8,11 +8,14 @@ timers, such as that of a member which starts or stops, would sleep forever.
 Wine closes a process's socket to ``wineserver`` just before the process exits. A thread that is still
 starting then fails to use that socket, and prints "wine client error: sendmsg". A child of ``isolation.run``
 can exit at such a moment, because every restart of ``faulthandler``'s timer starts a thread.
+
+Wine crashes when the module ``platform`` asks WMI about the system. Without ``_wmi``, it asks in other ways.
 """
 
 import _winapi
 import os
 import socket
+import sys
 import threading
 
 _socketpair = socket.socketpair
@@ -42,3 +45,4 @@ def terminate(code):
 
 socket.socketpair = serial_socketpair
 os._exit = terminate
+sys.modules["_wmi"] = None
