@@ -201,12 +201,15 @@ def _with_roster(source: Path, uploads: Sequence[Upload], rows: Sequence[Row], *
     doubts: dict[str, str] = {}
     files = defaultdict[str, dict[Owner, list[Handed]]](dict)
     folders: dict[str, Path] = {}
+    has_stray_answer = False
     for owner, match in index.match(owners).items():
         if match.problem:
             warnings.append(f"{owner.path} is not graded: {match.problem}")
             doubts |= {
                 row.id: f"a submission could not be matched to {row.id} for certain" for row in match.rows
             }
+            if not match.rows and any(not one.is_stub for one in choose_answers(owners[owner]).values()):
+                has_stray_answer = True
             continue
         row = match.rows[0]
         files[row.id][owner] = owners[owner]
@@ -222,6 +225,10 @@ def _with_roster(source: Path, uploads: Sequence[Upload], rows: Sequence[Row], *
     absent = [row.id for row in rows if row.id not in files and row.id not in doubts]
     if absent and name_absent:
         warnings.append(f"no submission was found for: {', '.join(absent)}")
+    if has_stray_answer:
+        doubts |= dict.fromkeys(
+            absent, "a submission that matches nobody on the roster may be this student's"
+        )
     suspects = _suspects({owner: student for student, own in files.items() for owner in own}, len(rows))
     students = [
         _student(row, folders.get(row.id, source), _own_files(files[row.id], suspects, warnings))

@@ -796,3 +796,14 @@ def test_a_missing_file_is_called_missing(tmp_path, capsys):
 def test_an_archive_is_recognized_under_any_name(tmp_path):
     (tmp_path / VOTE).write_bytes(zipped({f"anna/{VOTE}": "a", f"bert/{VOTE}": "b"}))
     assert [one.id for one in read_class(tmp_path / VOTE, None).students] == ["anna", "bert"]
+
+
+@pytest.mark.parametrize("is_answer", [True, False])
+def test_an_answer_that_a_roster_of_two_encodings_does_not_match_gives_no_zero(is_answer, tmp_path):
+    (tmp_path / "class/Zoë Müller").mkdir(parents=True)
+    source = lessons()[2].answer if is_answer else lessons()[2].stub.read_text(encoding="utf-8")
+    (tmp_path / "class/Zoë Müller" / VOTE).write_text(source, encoding="utf-8")
+    roster = "login,name\nzm1,Zoë Müller\n".encode() + "jn2,José Nuñez\n".encode("cp1252")
+    (tmp_path / "roster.csv").write_bytes(roster)
+    zoe, _ = read_class(tmp_path / "class", tmp_path / "roster.csv").students
+    assert is_undecided(zoe, 2) == is_answer
