@@ -47,7 +47,8 @@ def streamed(data, **options):
 @pytest.mark.parametrize("encoding", ENCODINGS)
 def test_every_encoding_and_line_end_gives_the_same_text(encoding, end, monkeypatch):
     data = end.join([*LINES, ""]).encode(encoding)
-    assert decode(data) == "\n".join([*LINES, ""])
+    if not encoding.endswith(("-le", "-be")):  # those have no BOM
+        assert decode(data) == "\n".join([*LINES, ""])
     for size in (1, 3, 4096):
         monkeypatch.setattr(files, "CHUNK_BYTES", size)
         assert streamed(data) == LINES
@@ -69,7 +70,7 @@ def test_concatenated_files_have_a_bom_each():
     [
         ("UTF-8", "cp1252", "name;city\nZoë;Köln €\n"),
         ("ARMSCII-8", "cp1252", "name\nJosé"),
-        ("cp936", "cp1252", "name,id\nAnna Müller,1\n"),
+        ("cp936", "cp1252", "name,id\nJosé,1\n"),
         ("cp936", "gbk", "学号,姓名\n1,张伟\n2,王芳\n"),
         ("cp949", "cp949", "학번,이름\n1,김민준\n2,이서연\n"),
         ("cp932", "cp932", "番号,氏名\n1,佐藤 花子\n2,鈴木 一郎\n"),
@@ -108,21 +109,28 @@ def test_a_stream_in_a_code_page_is_refused_with_its_line():
 
 
 @pytest.mark.parametrize(
-    ("declared", "actual", "letter"),
-    [("koi8-r", "koi8-r", "ж"), ("utf-8", "cp1252", "ü"), ("ascii", "utf-8", "ü"), ("hex", "utf-16-le", "ü")],
+    "text",
+    [
+        "bell\a",
+        "<meta charset=windows-1252>ü",
+        "<?xml encoding='koi8-r'?>ü",
+        "# coding: gbk\nü",
+        "\x1b$B",
+        "\ufffd",
+    ],
 )
-def test_python_is_read_in_its_declared_encoding_if_the_bytes_fit_it(declared, actual, letter):
-    text = f"# -*- coding: {declared} -*-\nx = '{letter}'\n"
-    assert decode(text.encode(actual)) == text
+def test_valid_utf_8_is_always_utf_8(text):
+    assert decode(text.encode(), "file", pytest.fail) == text
 
 
-@pytest.mark.parametrize("first_line", ["", "#!/usr/bin/env python3\r\n"])
-@pytest.mark.parametrize(("declared", "word"), [("latin-1", "ü"), ("gbk", "张"), ("cp1251", "ж")])
-def test_a_declared_encoding_is_no_guess(first_line, declared, word):
-    warnings = []
-    data = f"{first_line}# vim: set fileencoding={declared} :\r\nx = '{word}'\r\n".encode(declared)
-    assert decode(data, "a.py", warnings.append).endswith(f"x = '{word}'\n")
-    assert not warnings
+@pytest.mark.parametrize("encoding", ENCODINGS)
+def test_an_empty_file_gets_no_warning(encoding, caplog):
+    assert decode("".encode(encoding), "file", pytest.fail) == ""
+    assert not caplog.records
+
+
+def test_a_name_in_no_known_encoding_gets_escapes():
+    assert [decode_name(name, "cp1252") for name in (b"M\xfcller", b"a\x9d")] == ["Müller", "a\\x9d"]
 
 
 @pytest.mark.parametrize("name", ["Müller", "é", "张伟", "Иван", "BMW", "GIF89a"])
@@ -142,27 +150,26 @@ def test_a_stream_keeps_bytes_that_may_be_data():
     assert streamed(b'x = "a\rb"') == ['x = "a\rb"']
 
 
-@pytest.mark.parametrize(
-    ("data", "message"),
-    [
-        ("a\nbc".encode("utf-16")[:-1], "line 2: not valid UTF-16"),
-    ],
-    ids=lambda value: value if isinstance(value, str) else "",
-)
-@pytest.mark.parametrize("read", [decode, streamed])
-def test_undecodable_input_is_refused_with_its_line(read, data, message):
-    with pytest.raises(ValueError, match=message) as caught:
-        read(data)
+def test_a_truncated_stream_is_refused_with_its_line():
+    with pytest.raises(TextError, match="line 2: not valid UTF-16") as caught:
+        streamed("a\nbc".encode("utf-16")[:-1])
     assert str(pickle.loads(pickle.dumps(caught.value))) == str(caught.value)
 
 
 @pytest.mark.parametrize(
-    ("data", "kind"),
-    [(b"PK\x03\x04\x14\0", "zip"), (gzip.compress(b"a", mtime=0), "gzip"), (b"a\nb\n\x81\n", "octet-stream")],
+    ("data", "message"),
+    [
+        (b"PK\x03\x04\x14\0", "line 1: this is binary data"),
+        (gzip.compress(b"a", mtime=0), "line 1: this is binary data"),
+        ("a\nbc".encode("utf-16")[:-1], "line 1: this is binary data"),
+        ("a\nbc".encode("utf-16-le"), "line 1: this is binary data"),
+        ("Ł\nb\n".encode() + b"\x81\n", "line 3: not text in a known encoding"),
+    ],
 )
-def test_other_data_is_not_decoded(data, kind):
-    with pytest.raises(TextError, match=f"not plain text in a known encoding .application/{kind}.*UTF-8"):
+def test_other_data_is_refused_with_its_line(data, message, caplog):
+    with pytest.raises(TextError, match=f"{message}.*as UTF-8"):
         decode(data)
+    assert not caplog.records
 
 
 def test_rich_text_and_lines_appended_in_utf_16_are_refused():

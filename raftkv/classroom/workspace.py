@@ -10,7 +10,7 @@ from typing import Any
 from raftkv.classroom.exercise import Lesson, lessons
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
-from raftkv.text.files import decode
+from raftkv.text.files import decode_unicode
 
 
 class Workspace:
@@ -118,7 +118,7 @@ class Workspace:
         if not self._progress_file.exists():
             return {}
         try:
-            return _parse_progress(decode(self._progress_file.read_bytes()))
+            return _parse_progress(decode_unicode(self._progress_file.read_bytes()))
         except ValueError as error:
             raise self._damaged(str(error)) from None
 

@@ -1,7 +1,7 @@
 """Conversion of the bytes of users' files and streams into text.
 
-``decode`` reads a whole file, in the encoding that chardet finds. ``LineReader`` reads a stream, which must
-be Unicode: its first lines are used before the bytes that could reveal a code page have arrived.
+``decode`` reads a whole file, in the first of a few encodings that fits. ``LineReader`` reads a stream, which
+must be Unicode: its first lines are used before the bytes that could reveal a code page have arrived.
 """
 
 import codecs
@@ -9,17 +9,10 @@ import json
 import locale
 import re
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from functools import cache
-from typing import IO, TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from chardet import DetectionDict
-
-UNICODE = (
-    *("ascii", "utf-8", "utf-8-sig"),
-    *("utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be"),
-)
+from io import BytesIO
+from typing import IO, Any
 
 CHUNK_BYTES = 64 * 1024
 
@@ -32,11 +25,18 @@ CR_PROBE_BYTES = 1024 * 1024
 _UNQUOTED_CR = rb'(?>[^"\r]++|"(?>[^"\\]++|\\.)*+")*+\r'
 """Matches text up to its first CR that is not inside a quoted string."""
 
-_DECLARATION = rb"\A(?:.*\n)??[ \t]*#.*?coding[:=][ \t]*([-\w.]+)"
-"""Matches the comment in which a Python file declares its encoding (PEP 263)."""
+_NOTHING_FITS = "latin-1"
+"""Decodes any bytes. As the last candidate, it keeps the library from guessing or replacing characters."""
 
-_DECLARED_TYPE = "text/x-python"
-"""The type that chardet reports if it has followed that comment."""
+_EMPTY = (
+    b"",
+    codecs.BOM_UTF8,
+    codecs.BOM_UTF16_LE,
+    codecs.BOM_UTF16_BE,
+    codecs.BOM_UTF32_LE,
+    codecs.BOM_UTF32_BE,
+)
+"""The files without text. The library would log that it has failed to decode them."""
 
 _BOM = "\ufeff"
 
@@ -60,44 +60,47 @@ def _warn_once(text: str) -> None:
     logging.getLogger(__name__).warning("raftkv: %s", text)
 
 
-def _detect(data: bytes, candidates: Iterable[str]) -> "DetectionDict":
-    """Choose among some encodings and this system's code page. A name that is no encoding is ignored.
-
-    Among all the code pages that it knows, chardet often picks a wrong one for a short text.
-    """
-    import chardet.registry  # slow to import, and most commands read no file
-
-    known = filter(None, map(chardet.registry.lookup_encoding, (*candidates, locale.getencoding())))
-    return chardet.detect(
-        data, include_encodings={*known}, max_bytes=len(data) + 1, no_match_encoding=None, compat_names=False
-    )
-
-
 def decode(data: bytes, name: str = "", warn: Callable[[str], None] = _warn_once) -> str:
     """Return the text of a file, without its BOM and with LF line ends. Raises TextError.
 
-    Besides Unicode, it may be in an encoding that it declares, in Windows-1252 or in this system's code page.
-    Since the last two are only a guess, a file that has a ``name`` then gets a warning.
+    The encoding is the first that fits of: the BOM's, UTF-8, this system's code page, and Windows-1252. Since
+    the last two are only a guess, a file that has a ``name`` then gets a warning.
     """
-    declared = [one.decode() for one in re.findall(_DECLARATION, data[:CHUNK_BYTES])]
-    found = _detect(data, (*UNICODE, *declared, "cp1252"))
-    if (encoding := found["encoding"]) is None:
-        raise TextError(0, f"not plain text in a known encoding ({found['mime_type']}); save it as UTF-8")
-    try:
-        # A line in a code page may have been appended to a file with a BOM.
-        text = _plain(data.removeprefix(codecs.BOM_UTF8).decode(encoding))
-    except UnicodeDecodeError as error:
-        raise _damaged(error, 0) from None
-    if name and encoding not in UNICODE and found["mime_type"] != _DECLARED_TYPE:
+    from bs4 import UnicodeDammit  # slow to import, and most commands read no file
+
+    if data in _EMPTY:
+        return ""
+    found = UnicodeDammit(data, user_encodings=["utf-8", locale.getencoding(), "cp1252", _NOTHING_FITS])
+    text, encoding = _plain(found.unicode_markup or ""), found.original_encoding or _NOTHING_FITS
+    if encoding == _NOTHING_FITS:
+        raise TextError(
+            _first_line_outside_utf_8(data), "not text in a known encoding; save the file as UTF-8"
+        )
+    if name and not encoding.startswith("utf"):
         shown = name if name.isprintable() else ascii(name)
         code_page = encoding.replace("cp125", "Windows-125")
         warn(f"{shown} is not Unicode, and was read as {code_page}; if letters are wrong, save it as UTF-8")
     return text
 
 
+def decode_unicode(data: bytes) -> str:
+    """Return the lines of a file that must be Unicode, such as JSON, as one text. Raises TextError."""
+    return "\n".join(LineReader(BytesIO(data)))
+
+
 def decode_name(name: bytes, code_page: str) -> str:
     """Return a file's name, which is in UTF-8 or a code page. Bytes that fit neither become escapes."""
-    return name.decode(_detect(name, ("utf-8", code_page))["encoding"] or "utf-8", "backslashreplace")
+    from bs4 import UnicodeDammit
+
+    if name in _EMPTY:
+        return name.decode(errors="backslashreplace")
+    found = UnicodeDammit(name, known_definite_encodings=["utf-8", code_page, _NOTHING_FITS])
+    return name.decode(code_page if found.original_encoding == code_page else "utf-8", "backslashreplace")
+
+
+def _first_line_outside_utf_8(data: bytes) -> int:
+    lines = enumerate(data.splitlines(), 1)
+    return next((number for number, line in lines if line.decode(errors="ignore").encode() != line), 0)
 
 
 def _plain(text: str) -> str:

@@ -413,8 +413,8 @@ def test_a_teacher_gets_the_chapters_to_edit_and_the_course_is_under_10_mb(tmp_p
     command = ["learn", "site", str(site), "--chapters", str(own), "--solutions"]
     assert main(command) == 0
     sizes = {one: one.stat().st_size for one in site.rglob("*") if one.is_file()}
-    (chardet,) = site.rglob("chardet.*")  # fetched only for an upload
-    assert sizes.pop(chardet) < 1_000_000
+    (decoder,) = site.rglob("decoder.*")  # fetched only for an upload
+    assert sizes.pop(decoder) < 400_000
     assert sum(sizes.values()) < 10_000_000
     first_version = course_in(site)["version"]
     for file in sorted(own.iterdir())[1:]:

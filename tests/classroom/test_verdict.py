@@ -180,7 +180,7 @@ def test_no_irrelevant_or_missing_entry_is_marked(name):
 
 @pytest.mark.parametrize("number", [0, 2, 13])
 def test_text_from_an_editor_is_not_decoded_again(number, monkeypatch):
-    """The course's site fetches chardet only for an upload."""
+    """The course's site fetches the decoder only for an upload."""
     source = "# coding: koi8-r\nassert len('ж') == 1\n" + lessons()[number].stub.read_text(encoding="utf-8")
-    monkeypatch.setitem(sys.modules, "chardet.registry", None)
+    monkeypatch.setitem(sys.modules, "bs4", None)
     assert check_source(number, source)["property"] not in ("", LOADS.name)

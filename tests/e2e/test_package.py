@@ -24,7 +24,7 @@ PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 EXTRA_OF = {"cryptography": "certs", "distributed": "dask", "jwt": "jwt", "pytest": "dev"}
 """Optional module -> the extra that installs it."""
 
-CALLED = {"markdown_it": "markdown-it-py", "jwt": "pyjwt", "yaml": "pyyaml"}
+CALLED = {"bs4": "beautifulsoup4", "markdown_it": "markdown-it-py", "jwt": "pyjwt", "yaml": "pyyaml"}
 """Module -> its distribution, where the names differ."""
 
 BROUGHT_BY = {"multidict": "aiohttp", "yarl": "aiohttp"}

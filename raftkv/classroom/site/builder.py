@@ -33,7 +33,7 @@ from raftkv.classroom.site.recording import (
     record_first_attempts,
     record_trace,
 )
-from raftkv.classroom.site.runtime import chardet_archive, runtime_files
+from raftkv.classroom.site.runtime import decoder_archive, decoder_licenses, runtime_files
 from raftkv.errors import ConfigError
 from raftkv.lab.invariants.rules import RULES
 from raftkv.viewer.frame import csp_hash, substitute
@@ -119,8 +119,8 @@ def site_files(
     runtime = runtime_files(pyodide, lessons, cache)
     # ``assets`` collects the files under ASSETS, and ``course`` tells the page where to download them.
     course["chapters"], assets = with_pictures(course["chapters"], pictures)
-    chardet = base64.b64encode(chardet_archive()).decode()
-    for name, value in (("programs", split_off(course["chapters"])), ("chardet", chardet)):
+    decoder = base64.b64encode(decoder_archive()).decode()
+    for name, value in (("programs", split_off(course["chapters"])), ("decoder", decoder)):
         path, compressed = _download(f"{name}.json", json.dumps(value, separators=(",", ":")).encode())
         assets[path], course[name] = compressed, path
     course["downloads"] = {}
@@ -309,7 +309,7 @@ def _scenario_page(name: str, version: str) -> str:
 
 
 def _licenses(contents: Mapping[Package, Mapping[str, bytes]]) -> str:
-    parts = [f"raftkv {raftkv.__version__} and msgpack: Apache License 2.0. chardet: 0BSD.\n"]
+    parts = [f"raftkv {raftkv.__version__} and msgpack: Apache License 2.0.\n", *decoder_licenses()]
     for one, files in contents.items():
         about = json.loads(files["package.json"])
         text = files.get(

@@ -57,14 +57,19 @@ def click(servers: list[str], unknown: list[str]) -> dict[str, Any]:
     return play_clicks(servers, unknown)[-1]
 
 
-def programs(sources: dict[str, str], name: str, *arguments: Any) -> Any:
-    """Call a function of ``programs.attempts``. Part one does without that package, so the page brings it."""
+def install_programs(sources: dict[str, str]) -> None:
+    """Write the package ``programs``, if it is missing. Part one does without it, so the page brings it."""
     package = Path(__file__).with_name("programs")
     if not package.exists():
         package.mkdir()
         for file, source in sources.items():
             (package / file).write_text(source, encoding="utf-8")
         sys.path_importer_cache.clear()  # invalidate_caches() would import the package email
+
+
+def install_and_call_programs(sources: dict[str, str], name: str, *arguments: Any) -> Any:
+    """Call a function of ``programs.attempts``. Each call brings the sources, since a worker may be new."""
+    install_programs(sources)
     from raftkv.classroom.site.programs import attempts
 
     return attempts.CALLS[name](*arguments)
@@ -176,7 +181,7 @@ CALLS: dict[str, Callable[..., Any]] = {
     "attempt": attempt,
     "repeat": repeat,
     "click": click,
-    "programs": programs,
+    "programs": install_and_call_programs,
     "install": install,
     "unpack": unpack,
     "play": Player().play,
@@ -186,13 +191,13 @@ CALLS: dict[str, Callable[..., Any]] = {
 def call(name: str, arguments: str) -> str:
     """Call a function. Return its ``result``, or the ``error`` to show for bad input.
 
-    Only uploads need chardet, which is large. A call that lacks it asks the page to ``install`` it.
+    Only uploads need the decoder, which is large. A call that lacks it asks the page to ``install`` it.
     """
     try:
         return json.dumps({"result": CALLS[name](*json.loads(arguments))})
     except ConfigError as error:
         return json.dumps({"error": str(error)})
     except ModuleNotFoundError as error:
-        if error.name != "chardet":
+        if error.name != "bs4":
             raise
-        return json.dumps({"result": {"lacks_chardet": True}})
+        return json.dumps({"result": {"lacks_decoder": True}})

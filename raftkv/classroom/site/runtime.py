@@ -1,11 +1,11 @@
 """The Python that the page downloads: Pyodide, its standard library, and the part of raftkv that it needs."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from importlib.metadata import distribution
 from io import BytesIO
 from pathlib import Path, PurePosixPath
 from zipfile import ZipFile, ZipInfo
 
-import chardet
 import msgpack
 
 import raftkv
@@ -19,6 +19,9 @@ PYODIDE_FILES = (
     "python_stdlib.zip",
     "pyodide-lock.json",
 )
+
+DECODER_LIBRARIES = ("beautifulsoup4", "soupsieve", "typing_extensions")
+"""What ``raftkv.text.files.decode`` needs. The page fetches them only for an upload."""
 
 NOT_IN_THE_BROWSER = ("cli/", "classroom/site/page/", "classroom/site/chapters/", "lab/chaos/", "testing/")
 """The parts of the package that no check imports."""
@@ -50,11 +53,17 @@ def runtime_files(pyodide: Mapping[str, bytes], lessons: Sequence[Lesson], cache
     return runtime
 
 
-def chardet_archive() -> bytes:
-    """Return chardet's pure-Python part and its models, which the page fetches for an upload."""
-    root = Path(chardet.__file__).parent
-    files = (file for file in root.rglob("*") if file.suffix in (".py", ".bin"))
-    return _archive({file.relative_to(root.parent).as_posix(): file.read_bytes() for file in files})
+def decoder_archive() -> bytes:
+    """Return the modules of the ``DECODER_LIBRARIES``."""
+    files = (file for name in DECODER_LIBRARIES for file in distribution(name).files or ())
+    return _archive({file.as_posix(): file.read_binary() for file in files if file.suffix == ".py"})
+
+
+def decoder_licenses() -> Iterator[str]:
+    """Yield the name, the version and the licence of each of the ``DECODER_LIBRARIES``."""
+    for library in map(distribution, DECODER_LIBRARIES):
+        texts = [file.read_text() for file in library.files or () if file.name.startswith("LICENSE")]
+        yield "\n\n".join([f"{library.name} {library.version}", *texts])
 
 
 def _package_files() -> Iterator[tuple[str, bytes]]:

@@ -10,7 +10,7 @@ from raftkv.errors import ConfigError
 from raftkv.lab.cores.adapter import CONTRACT_PAGE, NEEDS_PARTS, NODE_PARTS, AdaptedMaker, missing_methods
 from raftkv.lab.user_classes import load_class
 from raftkv.raft import Consensus, make_core
-from raftkv.text.files import decode
+from raftkv.text.files import decode_unicode
 
 COURSE_RECORD = "learn.json"
 """The file beside a student's answers in which the course records their twists."""
@@ -42,7 +42,8 @@ def recorded_twist(name: str) -> str:
     if file.suffix != ".py":
         return ""
     try:
-        return str(json.loads(decode(file.with_name(COURSE_RECORD).read_bytes()))[file.stem]["twist"])
+        record = json.loads(decode_unicode(file.with_name(COURSE_RECORD).read_bytes()))
+        return str(record[file.stem]["twist"])
     except (OSError, ValueError, LookupError, TypeError):  # it is no answer, or has no twist
         return ""
 

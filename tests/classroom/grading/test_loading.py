@@ -55,9 +55,15 @@ def test_the_text_of_an_answer_does_not_depend_on_how_it_was_saved(form, tmp_pat
 
 @pytest.mark.parametrize(
     ("declared", "actual", "letter"),
-    [("koi8-r", "koi8-r", "ж"), ("utf-8", "cp1252", "ü"), ("ascii", "utf-8", "ü"), ("hex", "utf-8", "ü")],
+    [
+        ("koi8-r", "utf-8", "ж"),
+        ("latin-1", "latin-1", "ü"),
+        ("utf-8", "cp1252", "ü"),
+        ("ascii", "utf-8", "ü"),
+        ("hex", "utf-8", "ü"),
+    ],
 )
-def test_a_declared_encoding_is_used_if_the_bytes_fit_it(declared, actual, letter, tmp_path):
+def test_the_bytes_decide_the_encoding_whatever_a_comment_declares(declared, actual, letter, tmp_path):
     text = f"# -*- coding: {declared} -*-\nx = '{letter}'\n"
     (tmp_path / "a.py").write_bytes(text.encode(actual))
     assert read_source(tmp_path / "a.py") == text

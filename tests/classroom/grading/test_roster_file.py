@@ -146,7 +146,7 @@ def test_addresses_are_found_by_their_values(text, tmp_path):
         ('student,name\nanna,"Anna\nbert,Bert\n', "line 2: a closing quote is missing"),
         ("name,login\nMüller, Anna,anna\n", "line 2 has more cells than the header"),
         (b"PK\x03\x04\x14\0", "save or export it as CSV"),
-        (b"\x81\0\x8d\0\0\0\x01", "not plain text"),
+        (b"\x81\0\x8d\0\0\0\x01", "line 1: this is binary data"),
         pytest.param(b"x" * 10_000_001, "larger than 10 MB", id="large"),
     ],
 )

@@ -150,7 +150,7 @@ def test_a_harmless_unknown_key_and_an_empty_file_get_a_warning(read):
         ("etcd:\n  client-transport-security:\n    client-cert-auth: true\n", "unknown section 'etcd'"),
         ("ssl:\n  cert_file: c\n", "unknown section 'ssl'"),
         ("#" * 200_000, "larger than 128 KiB"),
-        (b"\x1f\x8b\x08", "application/gzip"),
+        (b"\x1f\x8b\x08\x00", "this is binary data"),
     ],
     ids=lambda value: ascii(value)[:30],
 )

@@ -415,10 +415,14 @@ def test_names_may_be_in_upper_case_or_keep_their_colon(check):
     assert check(events)["verdict"] == "valid"
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be"])
 @pytest.mark.parametrize("pack", [bytes, gzip.compress])
 def test_encodings_and_gzip(check, encoding, pack):
     assert check(pack(f"; café\n{GOOD}".replace("\n", "\r\n").encode(encoding)))["verdict"] == "valid"
+
+
+def test_a_history_in_a_code_page_is_refused_with_its_line(check):
+    assert check(f"\n; café\n{GOOD}".encode("cp1252"))["error"].startswith("f:2: not UTF-8")
 
 
 def test_gzip_that_unpacks_to_too_much_is_refused(check, monkeypatch):

@@ -101,8 +101,8 @@ export function python(name, ...values) {
     await loaded;
     if (name === "check" && stops !== stopsBefore) throw new Interrupted("stopped");
     const reply = await send(name, values);
-    if (!reply?.lacks_chardet) return reply;
-    await send("install", [await fetchData((await loadingCourse).chardet)]);
+    if (!reply?.lacks_decoder) return reply;
+    await send("install", [await fetchData((await loadingCourse).decoder)]);
     return send(name, values);
   });
   queue = result.catch(() => {});

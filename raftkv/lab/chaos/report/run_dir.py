@@ -27,7 +27,7 @@ from raftkv.lab.chaos.record import FORMAT, ClientOperation, Facts, FinalState, 
 from raftkv.lab.checkers.formats.history_jsonl import NEMESIS
 from raftkv.lab.checkers.history import HistoryError, Operation
 from raftkv.lab.workloads.port import Finding
-from raftkv.text.files import LineReader, TextError, decode
+from raftkv.text.files import LineReader, TextError, decode_unicode
 from raftkv.text.values import plain
 
 RUN = "run.json"
@@ -194,7 +194,7 @@ class RunDirectory:
     def _read_run(self) -> dict[str, Any]:
         place = self.path / RUN
         try:
-            run = json.loads(decode(place.read_bytes()))
+            run = json.loads(decode_unicode(place.read_bytes()))
         except (FileNotFoundError, NotADirectoryError) as error:
             raise HistoryError(str(place), f"not a chaos run directory: {error.strerror}") from None
         except TextError as error:

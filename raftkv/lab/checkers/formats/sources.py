@@ -6,7 +6,7 @@ import zlib
 from pathlib import Path
 
 from raftkv.lab.checkers.history import HistoryError
-from raftkv.text.files import TextError, decode
+from raftkv.text.files import TextError, decode_unicode
 
 MAX_UNPACKED_BYTES = 1 << 30
 """Bytes that a gzipped file may unpack to. A larger one is refused."""
@@ -47,9 +47,9 @@ def to_text(data: bytes, name: str) -> str:
     if data.startswith(b"\x1f\x8b"):  # gzip's magic number
         data = _gunzip(data, name)
     try:
-        return decode(data, name)
+        return decode_unicode(data)
     except TextError as error:
-        place = f"{name}:{error.line}" if error.line else name
+        place = f"{name}:{error.line}"
         raise HistoryError(place, f"{error.reason}. A history is EDN, JSON or Jepsen's log") from None
 
 
