@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs raftkv from a fresh clone. Needs only Python >= 3.11.
+# Runs raftkv from a fresh clone. Needs only Python >= 3.15.
 # On first use it creates .venv beside this file and installs raftkv into it.
 #   ./cluster.sh SUBCOMMAND ...           raftkv SUBCOMMAND ..., for each that ./cluster.sh --help lists
 # `./cluster.sh test` is not `raftkv test`. It runs raftkv's own tests:
@@ -14,27 +14,20 @@ set -eu
 here=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
 venv=$here/.venv
 python=$venv/bin/python
+mark=$venv/.made-by-cluster.sh
 # Container images often set this. Every process would then recompile raftkv, which dominates its start-up.
 unset PYTHONDONTWRITEBYTECODE
 
 say() { printf 'cluster.sh: %s\n' "$*" >&2; }
 die() { say "$*"; exit 1; }
-fits() { "$1" -c 'import sys; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1; }
-is_tested() { "$1" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info[:2] <= (3, 15))' >/dev/null 2>&1; }
+fits() { "$1" -c 'import sys; sys.exit(sys.version_info < (3, 15))' >/dev/null 2>&1; }
 
 find_python() {
-    for candidate in python3 python3.13 python3.12 python3.11 python3.14 python3.15; do
-        if is_tested "$candidate"; then printf '%s\n' "$candidate"; return; fi
+    for candidate in python3.15 python3; do
+        if fits "$candidate"; then printf '%s\n' "$candidate"; return; fi
     done
-    for candidate in python3 python3.16 python3.17 python3.18 python3.19; do
-        if fits "$candidate"; then
-            say "raftkv is tested on Python 3.11 to 3.15; trying $candidate, which is newer"
-            printf '%s\n' "$candidate"
-            return
-        fi
-    done
-    die "Python 3.11 or newer is needed and none was found (tried python3, python3.11 to python3.19)." \
-        "Install one, e.g. 'apt install python3 python3-venv' or from https://www.python.org/downloads/"
+    die "raftkv needs Python 3.15 or newer, as python3.15 or python3 on PATH." \
+        "Install it from https://www.python.org/downloads/ or with: uv python install 3.15"
 }
 
 has_stamp() { # a file, and the line that it must hold
@@ -52,14 +45,29 @@ venv_suits_python() {
     if [ -w "$venv" ]; then printf '%s' "$file" >"$venv/.python" || true; fi
 }
 
+may_clear_venv() {
+    if [ -L "$venv" ]; then return 1; fi
+    if [ ! -e "$venv" ] || [ -f "$mark" ] || [ -z "$(ls -A "$venv" 2>&1)" ]; then return; fi
+    # Releases up to 0.10.0 left no mark. They wrote the log into a user's environment too, so that is not enough.
+    [ -f "$venv/install.log" ] && grep -qs '^command = .* -m venv --clear /' "$venv/pyvenv.cfg"
+}
+
 make_venv() {
     # The scripts in a moved or copied .venv still point to the old location.
-    if venv_suits_python && fits "$python" && grep -qF "$python" "$venv/bin/pip" 2>/dev/null; then return; fi
-    if [ -e "$venv/.installed-run" ]; then say ".venv has moved, or its Python has changed"; fi
+    if fits "$python" && grep -qsF "$python" "$venv/bin/pip" && venv_suits_python; then return; fi
+    may_clear_venv ||
+        die "$venv is a link or was not made by this script, and raftkv cannot be installed there:" \
+            "that needs an environment made at this path, with pip and Python 3.15. Nothing was changed." \
+            "Rename it and try again, or install raftkv into your own environment with: pip install -e ."
     base=$(find_python)
+    if [ -e "$venv/.installed-run" ]; then say ".venv has moved, or its Python has changed"; fi
     say "making .venv with $base"
-    "$base" -P -m venv --clear "$venv" >&2 ||
-        die "$base could not make a virtual environment (on Debian and Ubuntu: apt install python3-venv)."
+    # The mark comes first and stays, so that the next call can clear what an interrupted one has left.
+    mkdir -p "$venv"
+    : >"$mark"
+    rm -rf "$venv"/.installed-* "$venv/.python" "${venv:?}"/*
+    "$base" -P -m venv "$venv" >&2 ||
+        die "$base could not make a virtual environment (on Debian and Ubuntu: apt install python3.15-venv)."
 }
 
 needs_compiler='failed building wheel|failed.wheel.build|could not build wheels|(c|rust|working) compiler|rust package manager'
@@ -72,8 +80,8 @@ pip() { # a progress message, then pip's arguments; pip's output is shown only i
     if grep -qiE "$needs_compiler" "$venv/install.log"; then
         die "a package has no wheel for $("$python" --version) on this system, and pip could not compile it" \
             "(log: $venv/install.log). Install a compiler and Python's headers (on Debian and Ubuntu:" \
-            "apt install build-essential python3-dev; some packages need Rust too)." \
-            "If that Python is newer than 3.15, you can instead install an older one, and delete $venv."
+            "apt install build-essential python3.15-dev; some packages need Rust too)." \
+            "If that Python is newer than 3.15, you can instead install 3.15, and delete $venv."
     fi
     die "pip could not install it (log: $venv/install.log). Is the package index reachable from here?"
 }

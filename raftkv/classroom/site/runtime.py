@@ -1,11 +1,11 @@
 """The Python that the page downloads: Pyodide, its standard library, and the part of raftkv that it needs."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from importlib.metadata import distribution
 from io import BytesIO
 from pathlib import Path, PurePosixPath
 from zipfile import ZipFile, ZipInfo
 
-import chardet
 import msgpack
 
 import raftkv
@@ -19,6 +19,9 @@ PYODIDE_FILES = (
     "python_stdlib.zip",
     "pyodide-lock.json",
 )
+
+DECODER_LIBRARIES = ("beautifulsoup4", "soupsieve", "typing_extensions")
+"""What ``raftkv.text.files.decode`` needs. The page fetches them only for an upload."""
 
 NOT_IN_THE_BROWSER = ("cli/", "classroom/site/page/", "classroom/site/chapters/", "lab/chaos/", "testing/")
 """The parts of the package that no check imports."""
@@ -50,11 +53,17 @@ def runtime_files(pyodide: Mapping[str, bytes], lessons: Sequence[Lesson], cache
     return runtime
 
 
-def chardet_archive() -> bytes:
-    """Return chardet's pure-Python part and its models, which the page fetches for an upload."""
-    root = Path(chardet.__file__).parent
-    files = (file for file in root.rglob("*") if file.suffix in (".py", ".bin"))
-    return _archive({file.relative_to(root.parent).as_posix(): file.read_bytes() for file in files})
+def decoder_archive() -> bytes:
+    """Return the modules of the ``DECODER_LIBRARIES``."""
+    files = (file for name in DECODER_LIBRARIES for file in distribution(name).files or ())
+    return _archive({file.as_posix(): file.read_binary() for file in files if file.suffix == ".py"})
+
+
+def decoder_licenses() -> Iterator[str]:
+    """Yield the name, the version and the licence of each of the ``DECODER_LIBRARIES``."""
+    for library in map(distribution, DECODER_LIBRARIES):
+        texts = [file.read_text() for file in library.files or () if file.name.startswith("LICENSE")]
+        yield "\n\n".join([f"{library.name} {library.version}", *texts])
 
 
 def _package_files() -> Iterator[tuple[str, bytes]]:
@@ -73,8 +82,8 @@ def _downloaded(
 ) -> dict[str, bytes]:
     """Return the files of raftkv.zip: what the page needs of ``package``, with the bytecode.
 
-    ``bytecode`` has only the modules that the page imports, or is empty if nothing was compiled. Their
-    sources are kept too, because reports and the hidden bugs of an exercise read them.
+    ``bytecode`` has only the modules that the page imports. Their sources are kept too, because reports
+    and the hidden bugs of an exercise read them.
     """
     offered = {lesson.name for lesson in lessons}
     other_exercises = [one.name for one in EXERCISES_DIRECTORY.glob("ex*") if one.name not in offered]
@@ -84,10 +93,9 @@ def _downloaded(
     files = {}
     for path, data in package.items():
         within_raftkv = path.removeprefix("raftkv/")
-        is_never_imported = bool(compiled) and path not in compiled
         if within_raftkv.startswith(left_out):
             continue
-        if is_never_imported and within_raftkv.startswith(ONLY_IF_IMPORTED):
+        if path not in compiled and within_raftkv.startswith(ONLY_IF_IMPORTED):
             continue
         files[path] = data
         if path in compiled:
@@ -110,7 +118,7 @@ def _standard_library(archive: bytes, bytecode: Mapping[str, bytes]) -> dict[str
             top_module = name.partition("/")[0].removesuffix(".py")
             if compiled := bytecode.get(f"{STANDARD_LIBRARY}{name}c"):
                 files[f"{name}c"] = compiled
-            elif not bytecode or top_module not in UNUSED_STANDARD_MODULES:
+            elif top_module not in UNUSED_STANDARD_MODULES:
                 files[name] = library.read(name)
     return files
 
