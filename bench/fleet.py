@@ -53,7 +53,7 @@ class Result(NamedTuple):
 
 
 def _count_keys(
-    port: int, watches: Sequence[WatchCreateRequest], keys: "Synchronized[int]", ready: Callable[[], None]
+    port: int, watches: Sequence[WatchCreateRequest], keys: Synchronized[int], ready: Callable[[], None]
 ) -> None:
     selector = selectors.DefaultSelector()
     for watch in watches:

@@ -68,7 +68,7 @@ def load(
 @contextmanager
 def running_wrk(
     url: str, connections: int, seconds: float, arguments: Sequence[object]
-) -> Iterator["subprocess.Popen[str]"]:
+) -> Iterator[subprocess.Popen[str]]:
     """Start wrk, and kill it when the block exits."""
     command = ["wrk", "-t1", f"-c{connections}", f"-d{seconds}s", "-s", str(SCRIPT), url, "--"]
     with subprocess.Popen(
@@ -80,7 +80,7 @@ def running_wrk(
             process.kill()
 
 
-def wrk_result(process: "subprocess.Popen[str]") -> dict[str, int]:
+def wrk_result(process: subprocess.Popen[str]) -> dict[str, int]:
     """Wait for wrk, and return the line that its script printed. Raises BenchError."""
     output, _ = process.communicate()
     lines = output.splitlines()

@@ -282,7 +282,7 @@ def wait_caught_up(leader: Member, joining: Member, deadline: float) -> float:
             committed = leader.counters()["commit_index"]
             if joining.counters()["applied_index"] >= committed > 0:
                 return time.monotonic()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             pass  # not serving yet
         time.sleep(0.05)
     raise BenchError(f"the new member had not caught up after {JOIN_SECONDS:.0f} s")

@@ -39,7 +39,7 @@ class Samples(NamedTuple):
         """When the first put was due."""
         return min(due for due, _ in self.puts)
 
-    def where(self, chosen: Callable[[float], bool]) -> "Samples":
+    def where(self, chosen: Callable[[float], bool]) -> Samples:
         """Return the puts whose due time satisfies ``chosen``."""
         return self._replace(puts=[put for put in self.puts if chosen(put[0])])
 
@@ -79,7 +79,7 @@ def steady_puts(url: str, keys: int, rate: float, seconds: float) -> Samples:
 class BackgroundLoad:
     """A running fixed-rate load."""
 
-    def __init__(self, process: "subprocess.Popen[str]", out: Path) -> None:
+    def __init__(self, process: subprocess.Popen[str], out: Path) -> None:
         self._process = process
         self._out = out
 

@@ -77,7 +77,7 @@ class Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
 
-    def send(self, data: bytes) -> "asyncio.Future[bool]":
+    def send(self, data: bytes) -> asyncio.Future[bool]:
         """Send a request; the future's result is whether the status was 200."""
         self._waiter = asyncio.get_running_loop().create_future()
         if self._transport.is_closing():
@@ -164,7 +164,7 @@ class Steady:
             answered = connection.send(put(self._host, number, self._value()))
             answered.add_done_callback(partial(self._done, connection, due))
 
-    def _done(self, connection: Connection, due: float, answered: "asyncio.Future[bool]") -> None:
+    def _done(self, connection: Connection, due: float, answered: asyncio.Future[bool]) -> None:
         self._in_flight -= 1
         if answered.result():
             self.samples.append((due, monotonic() - due))

@@ -23,7 +23,7 @@ from contextlib import ExitStack, contextmanager
 from importlib.metadata import version
 from pathlib import Path
 from statistics import median
-from typing import Any, Literal, NamedTuple, NoReturn, TypeVar
+from typing import Any, Literal, NamedTuple, NoReturn
 from urllib.parse import urlsplit
 
 from raftkv.errors import RaftKvError
@@ -36,7 +36,6 @@ HOST = "127.0.0.1"
 START_SECONDS = 120.0
 POLL_SECONDS = 0.01
 
-T = TypeVar("T")
 System = Literal["raftkv", "etcd"]
 
 
@@ -163,7 +162,7 @@ class Member:
         """Return whether a linearizable read succeeds."""
         try:
             self.post("/v3/kv/range", {"key": "AA==", "range_end": "AA==", "limit": "1"}, timeout=2)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
         return True
 
@@ -348,7 +347,7 @@ def side_by_side(directory: Path, size: int, options: argparse.Namespace) -> Ite
         }
 
 
-def median_round(
+def median_round[T](
     rounds: Iterable[tuple[T, T]], figure: Callable[[Any], float] = float
 ) -> tuple[T, T, list[str]]:
     """Return the round with the median ratio of raftkv's figure to the other's; of two, the lower one.

@@ -68,7 +68,7 @@ class Round(NamedTuple):
 class Watching:
     """The process with all the watchers."""
 
-    def __init__(self, process: "subprocess.Popen[str]", out: Path) -> None:
+    def __init__(self, process: subprocess.Popen[str], out: Path) -> None:
         self._process = process
         self._out = out
 

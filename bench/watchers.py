@@ -48,7 +48,7 @@ class Stream:
         self.sampled = sampled
         self._rest = b""
 
-    def read(self, lags: "array[float]") -> None:
+    def read(self, lags: array[float]) -> None:
         """Process the available data. Raises ConnectionError at the end of the stream."""
         data = self.socket.recv(READ_BYTES)
         if not data:

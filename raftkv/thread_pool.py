@@ -2,10 +2,6 @@
 
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import ParamSpec, TypeVar
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class ThreadPool(ThreadPoolExecutor):
@@ -16,7 +12,7 @@ class ThreadPool(ThreadPoolExecutor):
 
     _is_closed = False
 
-    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         """Start a call. It never overtakes earlier ones."""
         try:
             return super().submit(fn, *args, **kwargs)

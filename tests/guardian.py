@@ -59,7 +59,7 @@ def end(pid: int, mark: bytes) -> bool:
     """Kill a process if it has the marker; return whether it was killed."""
     try:
         process = os.pidfd_open(pid)  # opened first, so that a reused pid cannot be hit
-    except (AttributeError, OSError):  # gone, or Python or the kernel has no pidfd
+    except AttributeError, OSError:  # gone, or Python or the kernel has no pidfd
         process = None
     try:
         if mark not in Path(f"/proc/{pid}/environ").read_bytes().split(b"\0"):

@@ -86,7 +86,7 @@ class Calls:
     def __init__(self) -> None:
         self.count = 0
 
-    def __enter__(self) -> "Calls":
+    def __enter__(self) -> Calls:
         def note(frame: object, event: str, argument: object) -> None:
             self.count += event in ("call", "c_call")
 

@@ -66,7 +66,7 @@ class Blame:
         # The field's last known value, the line that is running, and the line to blame.
         self._value = self._line = self.place = ""
 
-    def __enter__(self) -> "Blame":
+    def __enter__(self) -> Blame:
         self._before = sys.gettrace()
         sys.settrace(self._on_call)
         return self

@@ -75,7 +75,7 @@ class Card(NamedTuple):
     """The expected result, if that is more specific than the property."""
     state: tuple[str, ...] = ()
     """Lines that describe the smallest state in which the answer is wrong."""
-    harm: "Card | None" = None
+    harm: Card | None = None
     """For a report with a state and steps: what the steps violate."""
     progress: tuple[Progress, ...] = ()
     seed: int | None = None

@@ -75,7 +75,7 @@ class Exercise(NamedTuple):
     debug: Callable[[Answer, Card, int], str] | None = None
     examine: Callable[[Submission], Found | None] | None = None
     withheld: Mapping[str, Collection[str]] = {}
-    twists: "Mapping[str, Exercise]" = {}
+    twists: Mapping[str, Exercise] = {}
     changes: type | None = None
 
 
@@ -97,7 +97,7 @@ class Lesson(NamedTuple):
         exercise: Exercise = self.package.EXERCISE
         return exercise.twists[self.twist] if self.twist else exercise
 
-    def twisted(self, twist: str) -> "Lesson":
+    def twisted(self, twist: str) -> Lesson:
         """Return the lesson with a twist applied, or unchanged if it has no twist of that name."""
         return self._replace(twist=twist) if twist and twist in self.exercise.twists else self
 

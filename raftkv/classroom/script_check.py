@@ -447,7 +447,7 @@ class _DebuggerQuit(Exception):
     """The student has quit pdb before the call returned."""
 
 
-def _run_in(debugger: "Pdb", function: Callable[..., Any], *arguments: object) -> Any:
+def _run_in(debugger: Pdb, function: Callable[..., Any], *arguments: object) -> Any:
     """Call a function in the debugger, and return its result. Raises _DebuggerQuit."""
     results = []  # ``runcall`` returns None after a quit, which the function may return too
     debugger.runcall(lambda: results.append(function(*arguments)))
@@ -456,7 +456,7 @@ def _run_in(debugger: "Pdb", function: Callable[..., Any], *arguments: object) -
     return results[0]
 
 
-def _debugger(methods: Iterable[Callable[..., Any]], path: Path) -> "Pdb":
+def _debugger(methods: Iterable[Callable[..., Any]], path: Path) -> Pdb:
     """Return a debugger that stops at the first statement of each of a student's methods."""
     from pdb import Pdb  # slow to import, and needed only here
 

@@ -100,7 +100,7 @@ class Workspace:
         value = self._read().get(lesson.name, {}).get(field, 0)
         try:
             return int(value)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise self._damaged(f"the field {field} of {lesson.name} is not a number") from None
 
     def with_twist(self, lesson: Lesson) -> Lesson:

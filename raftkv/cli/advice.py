@@ -235,7 +235,7 @@ def _data_option(arguments: argparse.Namespace, *, deletes: bool, also_default: 
     return {} if found == {directory.absolute()} and not also_default else {"--data": str(directory)}
 
 
-def _readable_layout(arguments: argparse.Namespace) -> "Layout | None":
+def _readable_layout(arguments: argparse.Namespace) -> Layout | None:
     from raftkv.lab.cluster.layout import load
 
     with suppress(RaftKvError, OSError):  # a hint must not hide the error that it is for

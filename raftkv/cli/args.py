@@ -84,7 +84,7 @@ class HelpFormatter(argparse.HelpFormatter):
 def _terminal_width() -> int:
     try:
         columns = int(os.environ.get("COLUMNS", "0")) or os.get_terminal_size(1).columns
-    except (OSError, ValueError):  # not a terminal, or COLUMNS is not a number
+    except OSError, ValueError:  # not a terminal, or COLUMNS is not a number
         columns = 0
     return (columns or 80) - 2
 
@@ -109,7 +109,7 @@ class Parser(argparse.ArgumentParser):
         single_dash: bool = False,
         is_group: bool = False,
         overview: str = "",
-        add_hidden: Callable[["Parser"], None] | None = None,
+        add_hidden: Callable[[Parser], None] | None = None,
         **options: Any,
     ) -> None:
         super().__init__(*args, **{"allow_abbrev": False, "formatter_class": HelpFormatter, **options})
@@ -122,7 +122,7 @@ class Parser(argparse.ArgumentParser):
         self._add_hidden = add_hidden
         self._words: list[str] = []
 
-    def subcommands(self) -> dict[str, "Parser"]:
+    def subcommands(self) -> dict[str, Parser]:
         """Return the parsers of the direct subcommands, by name."""
         parsers = dict(self.overrides)
         for action in self._actions:
@@ -136,9 +136,9 @@ class Parser(argparse.ArgumentParser):
             action for action in self._actions if action.nargs != argparse.PARSER and action.dest != "help"
         ]
 
-    def format_help(self) -> str:
+    def format_help(self, formatter: argparse.HelpFormatter | None = None) -> str:
         """Return the overview if there is one, or else argparse's help."""
-        return self._overview or super().format_help()
+        return self._overview or super().format_help(formatter)
 
     def reject_subcommand(self, name: str) -> NoReturn:
         """Report an unknown subcommand as a usage error, and suggest the closest known one."""

@@ -48,7 +48,7 @@ def connect(
     *,
     slow: bool = False,
     serializable: bool = False,
-) -> "SyncClient":
+) -> SyncClient:
     """Return a client for ``urls``, or by default for the configured endpoints.
 
     ``slow`` marks a call that processes the whole store: its default timeout is minutes instead of seconds.
@@ -86,7 +86,7 @@ def endpoints_for_majority(arguments: argparse.Namespace) -> list[str]:
     return [member.client_url for member in members]
 
 
-def _check_own_member(layout: "Layout", url: str) -> None:
+def _check_own_member(layout: Layout, url: str) -> None:
     """Raise OSError if the program that has accepted a connection at a member's URL is not that member."""
     from raftkv.lab.cluster.serving import serving_pid
 
@@ -98,12 +98,12 @@ def _check_own_member(layout: "Layout", url: str) -> None:
 def _client(
     arguments: argparse.Namespace,
     urls: list[str],
-    options: "ConnectionOptions",
+    options: ConnectionOptions,
     login: tuple[str, str] | None,
     tls: Tls | None,
     *,
     slow: bool = False,
-) -> "CommandClient":
+) -> CommandClient:
     from raftkv.cli.transport import CommandClient  # imported late: some subcommands never contact a member
 
     wanted = _timeout_seconds(arguments, "command_timeout") or (
@@ -124,7 +124,7 @@ def _client(
         raise ConfigError(str(error)) from error
 
 
-def connect_to_destination(arguments: argparse.Namespace) -> "SyncClient":
+def connect_to_destination(arguments: argparse.Namespace) -> SyncClient:
     """Return the client for the destination of ``make-mirror``. Raises ConfigError.
 
     It gets none of the source's credentials. Without TLS options of its own, it is verified as the source is.
@@ -156,7 +156,7 @@ def select_destination(arguments: argparse.Namespace) -> None:
     arguments.user = arguments.dest_user
 
 
-def connection_options(arguments: argparse.Namespace) -> "ConnectionOptions":
+def connection_options(arguments: argparse.Namespace) -> ConnectionOptions:
     """Return the options that apply to every connection. Raises ConfigError."""
     from raftkv.cli.transport import ConnectionOptions
 
@@ -293,7 +293,7 @@ def _warn_of_etcdctl_variables(arguments: argparse.Namespace, urls: list[str]) -
         )
 
 
-def etcdctl_variables(layout: "Layout") -> dict[str, str]:
+def etcdctl_variables(layout: Layout) -> dict[str, str]:
     """Return the environment variables that point etcdctl at a local cluster."""
     variables = {"ETCDCTL_ENDPOINTS": ",".join(member.client_url for member in layout.members)}
     if tls := layout.members[0].tls:
@@ -316,7 +316,7 @@ def _chosen_endpoints(arguments: argparse.Namespace) -> list[str]:
     return [f"{scheme}://{HOST}:{DEFAULT_PORTS[0]}"]
 
 
-def resolve_member(arguments: argparse.Namespace, layout: "Layout", name: str) -> "MemberPlace":
+def resolve_member(arguments: argparse.Namespace, layout: Layout, name: str) -> MemberPlace:
     """Return the local member with this name. Raises UnknownMember and NoLeader.
 
     ``leader`` is resolved once per command, so that the advice after a failure is about the member that was
@@ -348,7 +348,7 @@ def is_member_name(text: str) -> bool:
     return re.fullmatch("n?[0-9]{1,2}|leader|follower", text) is not None
 
 
-def local_layout(arguments: argparse.Namespace) -> "Layout | None":
+def local_layout(arguments: argparse.Namespace) -> Layout | None:
     """Return the local cluster from which a client command takes its addresses, if any.
 
     Raises NoCluster if ``--data`` is given and has no cluster, and ConfigError for a name without a cluster.
@@ -380,7 +380,7 @@ def is_inherited(arguments: argparse.Namespace) -> bool:
     return not arguments.data and cluster_directory(arguments) != default_root(os.environ, Path.cwd())
 
 
-def find_layout(arguments: argparse.Namespace) -> "Layout | None":
+def find_layout(arguments: argparse.Namespace) -> Layout | None:
     """Return the local cluster, if there is one. Raises NoCluster if ``--data`` is given and has none."""
     from raftkv.lab.cluster.errors import NoCluster
     from raftkv.lab.cluster.layout import load

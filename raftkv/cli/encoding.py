@@ -29,7 +29,7 @@ class KeyValue(NamedTuple):
     lease: int
 
     @classmethod
-    def read(cls, raw: dict[str, Any]) -> "KeyValue":
+    def read(cls, raw: dict[str, Any]) -> KeyValue:
         """Parse etcd's KeyValue message from its JSON form."""
         return cls(
             from_base64(raw.get("key", "")),

@@ -118,7 +118,7 @@ def _overwrite_line(text: str) -> None:
     Console(stderr=True).print(Text(text), end="", no_wrap=True, overflow="crop")
 
 
-def _live_line(stream: TextIO, text: Callable[[], str]) -> "Live":
+def _live_line(stream: TextIO, text: Callable[[], str]) -> Live:
     """Return a display that keeps ``text()`` on one line of a terminal while it is started."""
     from rich.console import Console
     from rich.live import Live

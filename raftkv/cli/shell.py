@@ -127,7 +127,7 @@ class Completer:
 
         try:
             return [member.name for member in open_cluster(self._arguments).layout.members]
-        except (RaftKvError, OSError):
+        except RaftKvError, OSError:
             return []
 
     def _keys(self, text: str) -> list[str]:

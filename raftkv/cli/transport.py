@@ -53,7 +53,7 @@ class Connection(http.client.HTTPConnection):
     """An HTTP connection to an endpoint, over TLS with ``context`` if its scheme is https."""
 
     def __init__(
-        self, endpoint: Endpoint, timeout: float, context: "SSLContext | None", options: ConnectionOptions
+        self, endpoint: Endpoint, timeout: float, context: SSLContext | None, options: ConnectionOptions
     ) -> None:
         self._path = endpoint.host if isinstance(endpoint, UnixEndpoint) else ""
         self.default_port = 443 if endpoint.scheme == "https" else 80

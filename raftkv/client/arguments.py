@@ -3,9 +3,7 @@
 import math
 import operator
 from collections.abc import Iterable
-from typing import SupportsFloat, SupportsIndex, SupportsInt, TypeGuard, TypeVar
-
-T = TypeVar("T")
+from typing import SupportsFloat, SupportsIndex, SupportsInt, TypeGuard
 
 
 class LeaseRef:
@@ -19,7 +17,7 @@ def wrong_type(name: str, expected: str, value: object) -> TypeError:
     return TypeError(f"{name} must be {expected}, not {type(value).__name__}")
 
 
-def instance(name: str, value: object, kind: type[T], expected: str) -> T:
+def instance[T](name: str, value: object, kind: type[T], expected: str) -> T:
     """Return ``value`` if it is a ``kind``. The error describes that type as ``expected``."""
     if not isinstance(value, kind):
         raise wrong_type(name, expected, value)

@@ -13,7 +13,7 @@ import weakref
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, NoReturn, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, NoReturn, Self, Unpack
 
 from raftkv.client.arguments import LeaseRef, url_list
 from raftkv.client.client import Client
@@ -37,9 +37,6 @@ from raftkv.schema.lease import LeaseTimeToLiveResponse
 from raftkv.schema.maintenance import StatusResponse
 from raftkv.schema.watch import FilterType
 from raftkv.tls.trust import Tls
-
-T = TypeVar("T")
-B = TypeVar("B", bound="BlockingHeld | None")
 
 NOT_OPEN = (
     "the client is not open: write `with member.client() as client:`, and call that client in the block"
@@ -65,7 +62,9 @@ class _Session:
         _threads.add(self.thread)
         weakref.finalize(self, self.thread.stop).atexit = False
 
-    def run(self, call: Callable[[], Awaitable[T]], undo: Callable[[T], Awaitable[None]] | None = None) -> T:
+    def run[T](
+        self, call: Callable[[], Awaitable[T]], undo: Callable[[T], Awaitable[None]] | None = None
+    ) -> T:
         return self.thread.run(call, undo)
 
     def clean_up(self, call: Callable[[], Awaitable[None]]) -> None:
@@ -119,7 +118,7 @@ class BlockingClient:
         return self._session.client
 
     @property
-    def cluster(self) -> "BlockingMembership":
+    def cluster(self) -> BlockingMembership:
         """The membership API."""
         return BlockingMembership(self._session, self._client.cluster)
 
@@ -165,7 +164,7 @@ class BlockingClient:
         """Delete the keys that begin with ``prefix``."""
         return self._session.run(lambda: self._client.delete_prefix(prefix, prev_kv=prev_kv))
 
-    def txn(self) -> "BlockingTxn":
+    def txn(self) -> BlockingTxn:
         """Start building a transaction. Nothing is sent before its ``commit``."""
         return BlockingTxn(self._session, self._client.txn())
 
@@ -182,33 +181,33 @@ class BlockingClient:
         start_revision: int = 0,
         prev_kv: bool = False,
         filters: Sequence[FilterType] = (),
-    ) -> "BlockingWatch":
+    ) -> BlockingWatch:
         """Start a watch and return it once it is established. See ``Client.watch``."""
         watch = self._client.watch(
             key, end, prefix=prefix, start_revision=start_revision, prev_kv=prev_kv, filters=filters
         )
         return BlockingWatch(self._session, watch)
 
-    def lease(self, ttl: int, *, lease_id: int | LeaseRef = 0) -> "BlockingLease":
+    def lease(self, ttl: int, *, lease_id: int | LeaseRef = 0) -> BlockingLease:
         """Grant a lease of ``ttl`` seconds that is renewed in the background. See ``Client.lease``."""
         pending = self._client.lease(ttl, lease_id=lease_id)
         return BlockingLease(self._session, self._session.run(lambda: pending, undo=Lease.release))
 
     def lock(
         self, name: Text, *, ttl: int = 10, timeout: float | None = None
-    ) -> "BlockingAcquisition[BlockingHeld]":
+    ) -> BlockingAcquisition[BlockingHeld]:
         """Return a distributed lock for ``with``. See ``Client.lock``."""
         session = self._session
         lock = self._client.lock(name, ttl=ttl, timeout=timeout)
         return BlockingAcquisition(session, lock, lambda held: BlockingHeld(session, held))
 
-    def try_lock(self, name: Text, *, ttl: int = 10) -> "BlockingAcquisition[BlockingHeld | None]":
+    def try_lock(self, name: Text, *, ttl: int = 10) -> BlockingAcquisition[BlockingHeld | None]:
         """Return a lock that does not wait: ``with`` gives None if another client holds it."""
         session = self._session
         lock = self._client.try_lock(name, ttl=ttl)
         return BlockingAcquisition(session, lock, lambda held: held and BlockingHeld(session, held))
 
-    def election(self, name: Text) -> "BlockingElection":
+    def election(self, name: Text) -> BlockingElection:
         """Return the election with this name."""
         return BlockingElection(self._session, self._client.election(name))
 
@@ -278,7 +277,7 @@ class BlockingTxn:
         return self._session.run(self._txn.commit)
 
 
-class BlockingSubscription(Generic[T]):
+class BlockingSubscription[T]:
     """An iterator over an established stream. Any thread may read it or close it."""
 
     def __init__(self, session: _Session, subscription: Subscription[Any, T]) -> None:
@@ -435,7 +434,7 @@ class _Block:
             await self.held.release()
 
 
-class BlockingAcquisition(Generic[B]):
+class BlockingAcquisition[B: "BlockingHeld | None"]:
     """A context manager that acquires a lock or leadership, and releases it at the end of the block.
 
     Threads may share one, and their blocks exclude each other. It is not reentrant.

@@ -1,6 +1,6 @@
 """Decoding of response bodies and stream lines into schema messages. Does no I/O."""
 
-from typing import Any, TypeVar
+from typing import Any
 
 from raftkv.client.endpoint import Endpoint
 from raftkv.client.errors import WrongAnswer
@@ -9,10 +9,8 @@ from raftkv.errors import InvalidRequest
 from raftkv.schema import json_decode
 from raftkv.schema.json_decode import decoder_of
 
-M = TypeVar("M")
 
-
-def message(endpoint: Endpoint, status: int, raw: bytes, cls: type[M]) -> M:
+def message[M](endpoint: Endpoint, status: int, raw: bytes, cls: type[M]) -> M:
     """Decode the response to a call. Raises Refused and WrongAnswer."""
     if status != OK:
         raise refusal(status, json_object(endpoint, status, raw))
@@ -22,7 +20,7 @@ def message(endpoint: Endpoint, status: int, raw: bytes, cls: type[M]) -> M:
         raise WrongAnswer(f"{endpoint.url}: {error}; is this a member of a cluster?", status) from None
 
 
-def result_of(endpoint: Endpoint, line: bytes, cls: type[M]) -> M:
+def result_of[M](endpoint: Endpoint, line: bytes, cls: type[M]) -> M:
     """Decode one line of a stream. Raises Refused if it holds an error, and WrongAnswer."""
     # no message has a float: keep them as strings, which the decoder rejects
     answer = json_object(endpoint, OK, line, parse_float=str, parse_constant=str)
@@ -33,7 +31,7 @@ def result_of(endpoint: Endpoint, line: bytes, cls: type[M]) -> M:
     return decoded(endpoint, result, cls)
 
 
-def decoded(endpoint: Endpoint, answer: dict[str, Any], cls: type[M]) -> M:
+def decoded[M](endpoint: Endpoint, answer: dict[str, Any], cls: type[M]) -> M:
     """Decode a parsed JSON object. Raises WrongAnswer."""
     try:
         read: M = decoder_of(cls)(answer, 0)  # type: ignore[arg-type]  # mypy: a class is hashable
@@ -42,7 +40,7 @@ def decoded(endpoint: Endpoint, answer: dict[str, Any], cls: type[M]) -> M:
     return read
 
 
-def only_result(endpoint: Endpoint, status: int, raw: bytes, cls: type[M]) -> M:
+def only_result[M](endpoint: Endpoint, status: int, raw: bytes, cls: type[M]) -> M:
     """Decode a complete stream that holds one message. Raises Refused and WrongAnswer."""
     if status != OK:
         raise refusal(status, json_object(endpoint, status, raw))

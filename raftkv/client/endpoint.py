@@ -20,7 +20,7 @@ class Endpoint(NamedTuple):
     scheme: str = "http"
 
     @classmethod
-    def parse(cls, url: str, scheme: str = "http") -> "Endpoint":
+    def parse(cls, url: str, scheme: str = "http") -> Endpoint:
         """Parse ``http://host:port`` or ``https://host:port``; ``scheme`` is the default.
 
         Raises ValueError, also for a URL with any further part, which requests would not use. They do use the
@@ -72,7 +72,7 @@ class Endpoints:
         self.first = 0
         self.suspicions: set[Callable[[Endpoint], object]] = set()
 
-    def only(self, endpoint: Endpoint) -> "Endpoints":
+    def only(self, endpoint: Endpoint) -> Endpoints:
         """Return the addresses for a call that must not fail over."""
         alone = copy(self)
         alone.all, alone.first = (endpoint,), 0

@@ -12,13 +12,9 @@ So each lookup returns a new object, and a finalizer on that object runs after t
 import weakref
 from collections.abc import Callable
 from functools import partial
-from typing import Generic, TypeVar
-
-Manager = TypeVar("Manager")
-Block = TypeVar("Block")
 
 
-class GuardedExit(Generic[Manager, Block]):
+class GuardedExit[Manager, Block]:
     """A descriptor to assign to ``__exit__``. The arguments are methods of the context manager.
 
     ``announce`` is called before ``__enter__``, and returns the state of one ``with`` block. ``leave`` is the

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from contextvars import ContextVar
 from functools import partial
 from ssl import SSLContext
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import aiohttp
 
@@ -34,9 +34,7 @@ from raftkv.tls.trust import Tls, handshake_failure
 if TYPE_CHECKING:
     from raftkv.client.pool import Pool
 
-M = TypeVar("M")
-T = TypeVar("T")
-Read = Callable[[Endpoint, int, bytes], M]
+type Read[M] = Callable[[Endpoint, int, bytes], M]
 """Decodes a response from its member, HTTP status and body. Raises Refused and WrongAnswer."""
 
 CLOSED = "the client is closed"
@@ -152,7 +150,7 @@ class Http:
         _own_blocks.set((*(outer for outer in _own_blocks.get() if not outer.done()), end))
         return end.cancel
 
-    def spawn(self, work: Coroutine[Any, Any, T], *, finish: bool = False) -> asyncio.Task[T]:
+    def spawn[T](self, work: Coroutine[Any, Any, T], *, finish: bool = False) -> asyncio.Task[T]:
         """Start a task that ``close`` cancels. With ``finish``, it first waits for it until ``closes_at``."""
         task = asyncio.create_task(work)
         tasks = self._last_requests if finish else self._tasks
@@ -167,7 +165,7 @@ class Http:
         deadline = clock.now() + (self.timeout if seconds is None else seconds)
         return Call(self.endpoints, deadline, repeatable=repeatable, what=what)
 
-    async def call(
+    async def call[M](
         self, path: str, request: Any, reply: type[M], *, repeatable: bool, streamed: bool = False
     ) -> M:
         """Send a request, retrying where that is safe, and return the response.
@@ -177,7 +175,9 @@ class Http:
         call = self.begin(path, repeatable=repeatable)
         return await self.send(call, path, request, reply, streamed=streamed)
 
-    async def send(self, call: Call, path: str, request: Any, reply: type[M], *, streamed: bool = False) -> M:
+    async def send[M](
+        self, call: Call, path: str, request: Any, reply: type[M], *, streamed: bool = False
+    ) -> M:
         """Like ``call``, with a given retry state."""
         body = json_encode.encode(request)
         read = _reader(reply, streamed=streamed)
@@ -195,7 +195,7 @@ class Http:
                 call.succeeded(clock.now())
                 return response
 
-    async def ask(
+    async def ask[M](
         self,
         endpoint: Endpoint,
         path: str,
@@ -210,7 +210,7 @@ class Http:
         read = _reader(reply, streamed=streamed)
         return await self._post(endpoint, path, json_encode.encode(request), seconds, read)
 
-    async def wait(self, path: str, request: Any, reply: type[M], lost: asyncio.Event) -> M:
+    async def wait[M](self, path: str, request: Any, reply: type[M], lost: asyncio.Event) -> M:
         """Send a request that joins the queue ``request.name`` with ``request.lease``, and may wait for ever.
 
         Raises OutcomeUnknown if the member stops serving, and LeaseLost if ``lost`` is set.
@@ -263,7 +263,7 @@ class Http:
         if self._connections is not None:
             self._connections.retire()
 
-    async def _hedged(
+    async def _hedged[T](
         self,
         attempt: Callable[[], Coroutine[Any, Any, T]],
         pauses: Iterator[float],
@@ -304,7 +304,7 @@ class Http:
             for copy in copies:
                 copy.cancel()
 
-    async def _post(
+    async def _post[M](
         self,
         endpoint: Endpoint,
         path: str,
@@ -391,9 +391,9 @@ class Http:
             ):
                 return response.status, await _content(endpoint, response, on_part)
 
-    async def stream(
+    async def stream[M](
         self, endpoint: Endpoint, path: str, request: Any, reply: type[M], seconds: float
-    ) -> "Stream[M]":
+    ) -> Stream[M]:
         """Open a stream of responses. Raises the same errors as ``Stream.next``."""
         token = await self._token(endpoint, seconds)
         body, headers = json_encode.encode(request), headers_for(token, is_stream=True)
@@ -420,7 +420,7 @@ class Http:
         )
 
 
-class Stream(Generic[M]):
+class Stream[M]:
     """An open stream of responses from one member."""
 
     def __init__(
@@ -468,7 +468,7 @@ class Stream(Generic[M]):
         self._response.close()
 
 
-def _reader(reply: type[M], *, streamed: bool = False) -> Read[M]:
+def _reader[M](reply: type[M], *, streamed: bool = False) -> Read[M]:
     """Return the decoder of a response. ``streamed`` means that it is a stream of one message."""
     decode = only_result if streamed else message
     return lambda endpoint, status, raw: decode(endpoint, status, raw, reply)

@@ -11,7 +11,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from functools import partial
 from types import TracebackType
-from typing import Generic, TypeVar
 
 from raftkv.client import compare, ops, timers
 from raftkv.client.arguments import duration, ttl_seconds
@@ -58,10 +57,7 @@ class Held:
         await self.lease.release()
 
 
-H = TypeVar("H", bound=Held | None)
-
-
-class Acquisition(Generic[H]):
+class Acquisition[H: Held | None]:
     """A context manager that acquires a lock or leadership, and releases it at the end of the block.
 
     ``what`` names it in the log. ``attempt`` makes one attempt with a lease, and may give up by returning

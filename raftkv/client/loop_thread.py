@@ -7,15 +7,12 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import CancelledError, Executor, Future
 from contextlib import nullcontext
 from selectors import BaseSelector, DefaultSelector
-from typing import Any, TypeVar, TypeVarTuple
+from typing import Any
 
 from raftkv.client.green import taking_turns
 from raftkv.platform import clock, signals
 from raftkv.platform.forks import keep_from_children
 from raftkv.thread_pool import ThreadPool
-
-T = TypeVar("T")
-Ts = TypeVarTuple("Ts")
 
 DRAIN_SECONDS = 5.0
 """Seconds that calls in flight get to end by themselves after the cleanup. Then they are cancelled."""
@@ -34,7 +31,7 @@ class _Loop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         return clock.monotonic()
 
-    def run_in_executor(
+    def run_in_executor[T, *Ts](
         self, executor: Executor | None, func: Callable[[*Ts], T], *args: *Ts
     ) -> asyncio.Future[T]:
         return super().run_in_executor(executor or self._pool, func, *args)
@@ -85,7 +82,7 @@ class LoopThread:
         """Whether this is a forked child, in which the thread does not exist."""
         return self._pid != os.getpid()
 
-    def submit(self, call: Callable[[], Awaitable[T]]) -> Future[T]:
+    def submit[T](self, call: Callable[[], Awaitable[T]]) -> Future[T]:
         """Start ``call()`` on the loop. Raises RuntimeError unless ``is_open``."""
 
         async def tracked() -> T:
@@ -102,7 +99,9 @@ class LoopThread:
                 raise self._closed()
             return asyncio.run_coroutine_threadsafe(tracked(), self._loop)
 
-    def run(self, call: Callable[[], Awaitable[T]], undo: Callable[[T], Awaitable[None]] | None = None) -> T:
+    def run[T](
+        self, call: Callable[[], Awaitable[T]], undo: Callable[[T], Awaitable[None]] | None = None
+    ) -> T:
         """Run ``call()`` on the loop and return its result.
 
         An interrupt such as Ctrl-C cancels the call. If it has already finished, ``undo`` gets the result

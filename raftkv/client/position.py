@@ -6,7 +6,7 @@ This module does no I/O. ``subscription`` applies it with asyncio, and ``sync_st
 import math
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from raftkv.client.classification import PERMISSION_DENIED, Reaction, classify, text_of
 from raftkv.client.endpoint import Endpoint, Endpoints
@@ -28,9 +28,6 @@ from raftkv.schema.election import LeaderRequest, LeaderResponse
 from raftkv.schema.kv import KeyValue, RangeRequest, RangeResponse, ResponseHeader
 from raftkv.schema.watch import EventType, FilterType, WatchCreateRequest, WatchRequest, WatchResponse
 
-M = TypeVar("M")
-T = TypeVar("T")
-
 OPEN_SECONDS = 2.5
 """Timeout of a step of resuming a stream. Each round of silent members adds this much, up to a limit."""
 
@@ -45,7 +42,7 @@ MAX_PROBED_KEYS = 100
 """The probe of a watch reads only this many keys, at the start of its range."""
 
 
-class Source(Subject, ABC, Generic[M, T]):
+class Source[M, T](Subject, ABC):
     """The request and position of a stream at ``path``, whose responses are of the type ``reply``.
 
     ``name`` describes it in the log.
@@ -72,7 +69,7 @@ class Source(Subject, ABC, Generic[M, T]):
         """Return the items in a response. Raises a client error if the response ends the stream."""
 
 
-class Resumption(Generic[M, T]):
+class Resumption[M, T]:
     """The retry state of a stream. ``deadline`` and ``rounds`` limit it only until it is ``established``."""
 
     def __init__(

@@ -29,7 +29,7 @@ def json_object(endpoint: Endpoint, status: int, raw: bytes, **options: Any) -> 
     """Parse a response body as one JSON object, passing ``options`` to ``json.loads``. Raises WrongAnswer."""
     try:
         answer = json.loads(raw, **options)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         answer = None
     if not isinstance(answer, dict):
         reason = "" if status == OK else _plain_reason(raw)
@@ -81,6 +81,6 @@ class Lines:
         rest, self._parts = b"".join(self._parts), []
         try:
             json.loads(rest)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return
         yield rest

@@ -50,7 +50,7 @@ class Committed:
 
     revision: int
     succeeded: bool
-    results: list["Result"]
+    results: list[Result]
 
     @property
     def reads(self) -> list[Found]:

@@ -4,7 +4,7 @@ import asyncio
 import math
 from collections import deque
 from contextlib import closing, suppress
-from typing import Generic, Self, TypeVar
+from typing import Self
 
 from raftkv.client import timers
 from raftkv.client.arguments import duration
@@ -16,9 +16,6 @@ from raftkv.errors import RaftKvError
 from raftkv.platform import clock
 from raftkv.schema.kv import RangeResponse
 
-M = TypeVar("M")
-T = TypeVar("T")
-
 MAX_UNREAD_ITEMS = 16
 """Once a stream has received this many items ahead of its reader, later responses wait in the socket."""
 
@@ -29,7 +26,7 @@ MAX_LATE_READS = 16
 """After its timeout, ``next`` allows this many more reads while each gets bytes. Then it raises."""
 
 
-class _Receiver(Generic[M, T]):
+class _Receiver[M, T]:
     """A task that opens, reads and resumes a stream, whenever and however often its items are read.
 
     ``items`` and ``unread`` are those of the ``Subscription``. ``progress`` is set when there are more of
@@ -99,7 +96,7 @@ class _Receiver(Generic[M, T]):
             source.verify(outcome)
 
 
-class Subscription(Generic[M, T]):
+class Subscription[M, T]:
     """An asynchronous iterator over the items of a stream.
 
     With ``async with``, the stream is established before the block starts and closed when it ends. Otherwise

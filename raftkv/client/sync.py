@@ -17,7 +17,7 @@ from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import closing, contextmanager, nullcontext, suppress
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 from weakref import WeakValueDictionary
 
 from raftkv.client.arguments import wrong_type
@@ -48,11 +48,10 @@ if TYPE_CHECKING:
 
     from raftkv.schema.kv import RangeResponse
 
-T = TypeVar("T")
 
 READ_BYTES = 256 * 1024
 
-_monitors: "WeakValueDictionary[tuple[int, int, Endpoint], _Monitor]" = WeakValueDictionary()
+_monitors: WeakValueDictionary[tuple[int, int, Endpoint], _Monitor] = WeakValueDictionary()
 """The monitors by process id, client and address. A forked or pickled client must not inherit any."""
 
 
@@ -66,7 +65,7 @@ class _LoginLock:
     def __init__(self) -> None:
         self._lock = threading.Lock()
 
-    def __reduce__(self) -> tuple[type["_LoginLock"], tuple[()]]:
+    def __reduce__(self) -> tuple[type[_LoginLock], tuple[()]]:
         return _LoginLock, ()
 
     @contextmanager
@@ -88,12 +87,12 @@ class _Monitor(Monitor):
         self._starting_or_ending = threading.Lock()
         self._is_running = False
 
-    def add(self, wait: Wait, send: Callable[[Probe], "RangeResponse"]) -> None:
+    def add(self, wait: Wait, send: Callable[[Probe], RangeResponse]) -> None:
         with self._starting_or_ending:
             self.waits.add(wait)
             self._is_running = self._is_running or _start_thread(partial(self._run, send))
 
-    def _run(self, send: Callable[[Probe], "RangeResponse"]) -> None:
+    def _run(self, send: Callable[[Probe], RangeResponse]) -> None:
         while True:
             time.sleep(CHECK_SECONDS)
             with self._starting_or_ending:
@@ -233,7 +232,7 @@ class SyncClient:
         silence: float = math.inf,
         *,
         subject: Subject | None = None,
-    ) -> Generator[dict[str, Any], None, None]:
+    ) -> Generator[dict[str, Any]]:
         """Yield the messages of a stream from one member, as long as that member serves.
 
         The stream has ``seconds`` to start, and may then be silent for ``silence`` seconds at a time.
@@ -481,7 +480,7 @@ class SyncClient:
             self._waits.discard(wait)
             monitor.waits.discard(wait)
 
-    def _probe(self, probe: Probe) -> "RangeResponse":
+    def _probe(self, probe: Probe) -> RangeResponse:
         from raftkv.client.decoding import decoded  # slow to import, and most commands never wait
         from raftkv.schema import json_encode
         from raftkv.schema.kv import RangeResponse
@@ -489,7 +488,7 @@ class SyncClient:
         answer = self.send(probe, "/v3/kv/range", json.loads(json_encode.encode(probe.request)))
         return decoded(probe.endpoint, answer, RangeResponse)
 
-    def _ssl_context(self) -> "SSLContext | None":
+    def _ssl_context(self) -> SSLContext | None:
         return self._context() if self._context else None
 
     def _connection(self, endpoint: Endpoint) -> http.client.HTTPConnection:
@@ -537,7 +536,7 @@ def _lines(endpoint: Endpoint, reply: http.client.HTTPResponse, wait: Wait) -> I
     yield from lines.end()
 
 
-def hedged(attempt: Callable[[], T], call: Call, pauses: Iterator[float]) -> T:
+def hedged[T](attempt: Callable[[], T], call: Call, pauses: Iterator[float]) -> T:
     """Make an attempt, and start a copy whenever nothing has arrived for a pause. The rest time out."""
     if (pause := next(pauses, None)) is None:
         return attempt()
@@ -574,7 +573,7 @@ def _start_thread(work: Callable[[], None]) -> bool:
     return False
 
 
-def _repeated_after_login(attempt: Callable[[], T]) -> T:
+def _repeated_after_login[T](attempt: Callable[[], T]) -> T:
     """Make an attempt, and repeat it at once if the member asks for a login."""
     try:
         return attempt()
@@ -590,7 +589,7 @@ def _set_timeout(connected: socket.socket, seconds: float) -> None:
     connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, seconds > CHECK_SECONDS)
 
 
-def _read(endpoint: Endpoint, read: Callable[[], T]) -> T:
+def _read[T](endpoint: Endpoint, read: Callable[[], T]) -> T:
     """Run I/O on a connection on which a request was sent, translating failures into NoAnswer."""
     try:
         return read()
@@ -604,7 +603,7 @@ def _read(endpoint: Endpoint, read: Callable[[], T]) -> T:
 def _blob(endpoint: Endpoint, answer: dict[str, Any]) -> bytes:
     try:
         return base64.b64decode(answer["result"].get("blob", ""), validate=True)
-    except (KeyError, AttributeError, TypeError, ValueError):
+    except KeyError, AttributeError, TypeError, ValueError:
         raise WrongAnswer(f"{endpoint.url}: the response is not a backup") from None
 
 

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Generator, Iterator
 from contextlib import closing, suppress
 from itertools import chain, islice
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from raftkv.client.decoding import decoded
 from raftkv.client.errors import LeaseLost, NoAnswer, Refused
@@ -20,8 +20,6 @@ from raftkv.schema import json_encode
 from raftkv.schema.kv import RangeResponse
 from raftkv.schema.watch import WatchCreateRequest
 
-M = TypeVar("M")
-T = TypeVar("T")
 Message = dict[str, Any]
 
 
@@ -49,7 +47,7 @@ def watch(client: SyncClient, request: Message, pause: Callable[[float], object]
         fragments = []
 
 
-def follow(
+def follow[M, T](
     client: SyncClient, source: Source[M, T], pause: Callable[[float], object]
 ) -> Iterator[tuple[Message, list[T]]]:
     """Yield each JSON response of a stream with its items, and resume the stream whenever it is lost.
@@ -71,9 +69,7 @@ def follow(
             pause(resumption.after(error, now()))
 
 
-def _open(
-    client: SyncClient, resumption: Resumption[Any, Any]
-) -> tuple[list[Message], Generator[Message, None, None]]:
+def _open(client: SyncClient, resumption: Resumption[Any, Any]) -> tuple[list[Message], Generator[Message]]:
     """Return a new stream's first response, unless it has ended without one, and the stream.
 
     If that response is due at once, the attempt is hedged. Behind one address, a round robin could otherwise
@@ -82,7 +78,7 @@ def _open(
     endpoint, source = resumption.endpoint, resumption.source
     body, seconds = as_json(resumption.request(now())), resumption.silence(now())
 
-    def attempt() -> tuple[list[Message], Generator[Message, None, None]]:
+    def attempt() -> tuple[list[Message], Generator[Message]]:
         stream = client.stream_from(endpoint, source.path, body, seconds, SILENCE_SECONDS, subject=source)
         return list(islice(stream, 1)), stream
 

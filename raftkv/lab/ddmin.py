@@ -1,12 +1,9 @@
 """Delta debugging (Zeller and Hildebrandt 2002), used to shrink failing scenarios and classroom scripts."""
 
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def ddmin(
+def ddmin[T](
     items: tuple[T, ...], attempt: Callable[[tuple[T, ...], int], tuple[T, ...] | None], *, keep: int = 0
 ) -> tuple[T, ...]:
     """Remove halves, quarters and finally single items, until no single item can be removed.

@@ -50,7 +50,7 @@ def load_instance(flag: str, name: str) -> Any:
         raise ConfigError(f"{flag} {name}: {in_words(error)}") from error
 
 
-def model_named(name: str) -> "CustomModel":
+def model_named(name: str) -> CustomModel:
     """Load the checker model that ``--model`` names. Raises ConfigError."""
     from raftkv.lab.checkers.linearizability.custom import CustomModel  # slow, and a member does not need it
 

@@ -45,7 +45,7 @@ def may_be_own_process(pid: int) -> bool:
     if sys.platform != "win32":
         try:
             os.kill(pid, 0)
-        except (OSError, OverflowError):
+        except OSError, OverflowError:
             return False
     return pid > 0
 

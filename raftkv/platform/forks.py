@@ -8,17 +8,15 @@ import os
 import threading
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 from weakref import WeakKeyDictionary
-
-T = TypeVar("T")
 
 _owners: WeakKeyDictionary[Any, Callable[[Any], Iterable[int]]] = WeakKeyDictionary()
 _pipes: dict[int, tuple[int, int]] = {}
 """For each forking thread, the pipe on which its child reports that it has released the descriptors."""
 
 
-def keep_from_children(owner: T, descriptors: Callable[[T], Iterable[int]]) -> None:
+def keep_from_children[T](owner: T, descriptors: Callable[[T], Iterable[int]]) -> None:
     """While ``owner`` exists, make ``descriptors(owner)`` refer to the null device in every forked child.
 
     The fork returns in the parent only after that, so the parent can close and reopen at once.

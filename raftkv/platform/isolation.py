@@ -21,11 +21,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
-from typing import IO, Any, NoReturn, TypeVar
+from typing import IO, Any, NoReturn
 
 from raftkv.platform import python
-
-T = TypeVar("T")
 
 STUCK_SECONDS = 1.0
 """CPU time without a thread switch after which a forked child is killed as stuck in a C function."""
@@ -61,7 +59,7 @@ class Died(Exception):
         ]
 
 
-def run(function: Callable[[], T]) -> T:
+def run[T](function: Callable[[], T]) -> T:
     """Return the function's result, or raise its exception or ``Died``. Its stdin is empty.
 
     The function and its result must be picklable.

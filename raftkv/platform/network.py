@@ -16,7 +16,7 @@ RESERVES_PORTS = sys.platform == "linux"
 """Whether a server can bind beside an idle socket with ``reuse_address``, which keeps others off the port."""
 
 
-def loop_factory(*, subprocesses: bool = False) -> Callable[[], "asyncio.AbstractEventLoop"]:
+def loop_factory(*, subprocesses: bool = False) -> Callable[[], asyncio.AbstractEventLoop]:
     """Return the factory of the fastest event loop: uvloop's, if that is installed.
 
     On Windows no loop supports both ``add_reader``, which a member needs, and subprocesses.

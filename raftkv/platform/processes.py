@@ -112,12 +112,12 @@ class Process(NamedTuple):
         """Wait until all that ``kill`` acts on has exited. Return False if it has not after ``seconds``."""
         return wait_until(lambda: not self.is_alive() and not self._targets(), seconds)
 
-    def _targets(self) -> list["psutil.Process"]:
+    def _targets(self) -> list[psutil.Process]:
         if sys.platform == "win32":
             return _tree(self)
         return [process] if (process := self._find()) else []
 
-    def _apply(self, action: Callable[["psutil.Process"], object], *, until_stable: bool = False) -> bool:
+    def _apply(self, action: Callable[[psutil.Process], object], *, until_stable: bool = False) -> bool:
         done: set[psutil.Process] = set()
         for _ in range(MAX_SCANS if until_stable else 1):
             if not (new := [process for process in self._targets() if process not in done]):
@@ -128,7 +128,7 @@ class Process(NamedTuple):
             done.update(new)
         return bool(done)
 
-    def _find(self) -> "psutil.Process | None":
+    def _find(self) -> psutil.Process | None:
         import psutil
 
         _reap()
@@ -146,7 +146,7 @@ class Process(NamedTuple):
                 return process
         return None
 
-    def _is_same(self, process: "psutil.Process") -> bool:
+    def _is_same(self, process: psutil.Process) -> bool:
         """Return whether the process that has the pid now is the one that was recorded."""
         if self.started == _start_time(self.pid) or _is_from_ps(self.started, process):
             return True
@@ -195,7 +195,7 @@ class ProcessTree(Process):
                     process.send_signal(number)
         return bool(paused)
 
-    def _targets(self) -> list["psutil.Process"]:
+    def _targets(self) -> list[psutil.Process]:
         return _tree(self)
 
 
@@ -365,7 +365,7 @@ def _if_visible() -> Iterator[None]:
         yield
 
 
-def _tree(root: Process) -> list["psutil.Process"]:
+def _tree(root: Process) -> list[psutil.Process]:
     import psutil
 
     leader = root._find()  # noqa: SLF001
@@ -401,7 +401,7 @@ def _younger(root: Process, pids: Iterable[int]) -> Iterator[int]:
                 yield pid
 
 
-def _arguments(process: "psutil.Process") -> tuple[str, ...]:
+def _arguments(process: psutil.Process) -> tuple[str, ...]:
     import psutil
 
     try:
@@ -410,7 +410,7 @@ def _arguments(process: "psutil.Process") -> tuple[str, ...]:
         return ()
 
 
-def _has_exited(process: "psutil.Process") -> bool:
+def _has_exited(process: psutil.Process) -> bool:
     import psutil
 
     with _if_visible():
@@ -431,7 +431,7 @@ def _reap() -> None:
         _unreaped.discard(pid)
 
 
-def _is_stopped(process: "psutil.Process") -> bool:
+def _is_stopped(process: psutil.Process) -> bool:
     import psutil
 
     with _if_visible():
@@ -441,7 +441,7 @@ def _is_stopped(process: "psutil.Process") -> bool:
     return False
 
 
-def _pause(process: "psutil.Process") -> None:
+def _pause(process: psutil.Process) -> None:
     if sys.platform != "win32" or not _is_stopped(process):  # Windows counts pauses
         process.suspend()
 
@@ -475,6 +475,6 @@ def _start_ticks(pid: int) -> int:
     return int(after_name.split()[19])  # field 22 in proc(5), starttime
 
 
-def _is_from_ps(started: str, process: "psutil.Process") -> bool:
+def _is_from_ps(started: str, process: psutil.Process) -> bool:
     """Return whether ``started`` is the start time as ``ps`` gave it to 0.2.0 (UTC) or 0.1.0 (local time)."""
     return started in (time.asctime(zone(process.create_time())) for zone in (time.gmtime, time.localtime))

@@ -15,7 +15,7 @@ import weakref
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cache
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from raftkv.platform.clock import monotonic
 
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
 if sys.platform == "win32":
     from raftkv.platform import _windows
 
-T = TypeVar("T")
 
 _WAKE_SECONDS = 0.1
 """Interval at which a waiting main thread runs its signal handlers.
@@ -37,7 +36,7 @@ On Unix too, a signal does not end a wait if it arrives just before it, or at an
 _FROM_TERMINAL = [getattr(signal, name) for name in ("SIGHUP", "SIGBREAK") if hasattr(signal, name)]
 
 
-def on_stop(loop: "AbstractEventLoop", stop: Callable[[], object]) -> None:
+def on_stop(loop: AbstractEventLoop, stop: Callable[[], object]) -> None:
     """From now on, call ``stop`` in the main thread's ``loop`` on Ctrl-C and on ``Process.terminate``."""
     if sys.platform != "win32":
         for number in (signal.SIGTERM, signal.SIGINT):
@@ -80,7 +79,7 @@ def wait(until: Callable[[float | None], object], timeout: float | None = None) 
     return bool(until(max(seconds, 0.0)))
 
 
-def result(future: "Future[T]") -> T:
+def result[T](future: Future[T]) -> T:
     """Return ``future.result()``, in a way that Ctrl-C interrupts."""
 
     def is_done(seconds: float | None) -> bool:

@@ -67,7 +67,7 @@ class Pool(Executor):
         self._workers: list[_Worker] = []
         self._idle_pipes: SimpleQueue[Any] = SimpleQueue()
 
-    def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> "Future[Any]":
+    def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
         """Call ``fn`` in a worker. The future raises BrokenExecutor if that worker dies."""
         with signals.uninterrupted():  # a new worker inherits this, so Ctrl-C cannot break its imports
             if len(self._workers) < self._size:
@@ -99,7 +99,7 @@ class Pool(Executor):
         try:
             pipe.send(work)
             value, error = pipe.recv()
-        except (EOFError, OSError):
+        except EOFError, OSError:
             raise BrokenExecutor("it crashed or was killed, perhaps for lack of memory") from None
         finally:
             self._idle_pipes.put(pipe)

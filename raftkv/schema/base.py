@@ -10,9 +10,7 @@ import dataclasses
 import sys
 from enum import Enum, IntEnum
 from functools import cache
-from typing import Any, NamedTuple, TypeVar, dataclass_transform
-
-T = TypeVar("T")
+from typing import Any, NamedTuple, dataclass_transform
 
 
 class Kind(Enum):
@@ -71,7 +69,7 @@ class _Deferred(NamedTuple):
 
 
 @dataclass_transform()
-def message_class(cls: type[T]) -> type[T]:
+def message_class[T](cls: type[T]) -> type[T]:
     """Like ``dataclass(slots=True)``, but compile the methods at their first use.
 
     A process uses few of the API's messages, and compiling all took a tenth of a member's start.

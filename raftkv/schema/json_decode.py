@@ -12,14 +12,13 @@ import json
 import re
 from collections.abc import Callable
 from functools import cache, partial
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from raftkv.errors import InvalidRequest, TooManyOps
 from raftkv.schema.base import ZERO, FieldSpec, Kind, fields_of
 from raftkv.schema.codegen import link, make_function
 from raftkv.schema.go_errors import MAX_DEPTH_TEXT, IllegalBase64, decode_base64, stream_error, text_error
 
-M = TypeVar("M")
 Convert = Callable[[Any, int], Any]
 
 MAX_NESTING = 150
@@ -73,7 +72,7 @@ def _parse_constant(text: str) -> NoReturn:
 _parser = json.JSONDecoder(parse_float=_Literal, parse_int=_parse_int, parse_constant=_parse_constant)
 
 
-def decode(cls: type[M], body: bytes, max_parts: int = MAX_PARTS) -> M:
+def decode[M](cls: type[M], body: bytes, max_parts: int = MAX_PARTS) -> M:
     """Decode the first JSON value in ``body``. An empty body and null both mean ``{}``.
 
     Raises InvalidRequest with Go's text. Raises TooManyOps if the body has more than ``max_parts`` members
@@ -150,7 +149,7 @@ for key, item in value.items():
 
 
 @cache
-def decoder_of(cls: type[M], *, in_place: bool = False) -> Callable[[Any, int], M]:
+def decoder_of[M](cls: type[M], *, in_place: bool = False) -> Callable[[Any, int], M]:
     """Generate the decoder for a message class. It takes a JSON object and its nesting depth.
 
     ``in_place`` overwrites the object's lists, so that each message reuses the memory of the item before it.

@@ -160,7 +160,7 @@ class RequestOp:
     request_range: RangeRequest | None = message(1, RangeRequest, oneof="request")
     request_put: PutRequest | None = message(2, PutRequest, oneof="request")
     request_delete_range: DeleteRangeRequest | None = message(3, DeleteRangeRequest, oneof="request")
-    request_txn: "TxnRequest | None" = message(4, forward("TxnRequest"), oneof="request")
+    request_txn: TxnRequest | None = message(4, forward("TxnRequest"), oneof="request")
 
 
 @message_class
@@ -179,7 +179,7 @@ class ResponseOp:
     response_range: RangeResponse | None = message(1, RangeResponse, oneof="response")
     response_put: PutResponse | None = message(2, PutResponse, oneof="response")
     response_delete_range: DeleteRangeResponse | None = message(3, DeleteRangeResponse, oneof="response")
-    response_txn: "TxnResponse | None" = message(4, forward("TxnResponse"), oneof="response")
+    response_txn: TxnResponse | None = message(4, forward("TxnResponse"), oneof="response")
 
 
 @message_class

@@ -7,12 +7,11 @@ absent. Bytes, strings, integers and booleans are stored unchanged.
 
 from collections.abc import Callable, Sequence
 from functools import cache, partial
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from raftkv.schema.base import ZERO, FieldSpec, Kind, fields_of
 from raftkv.schema.codegen import link, make_function
 
-M = TypeVar("M")
 Packer = Callable[[Any], list[Any]]
 
 SCALAR_TYPE: dict[Kind, type] = {
@@ -31,7 +30,7 @@ def pack(message: Any) -> list[Any]:
     return packer_of(message.__class__)(message)
 
 
-def unpack(cls: type[M], values: Sequence[Any]) -> M:
+def unpack[M](cls: type[M], values: Sequence[Any]) -> M:
     """Build a ``cls`` from its positional form, a list or tuple.
 
     Raises ValueError if ``values`` does not fit.
@@ -59,7 +58,7 @@ def packer_of(cls: type) -> Packer:
 
 
 @cache
-def unpacker_of(cls: type[M]) -> Callable[[Sequence[Any]], M]:
+def unpacker_of[M](cls: type[M]) -> Callable[[Sequence[Any]], M]:
     """Generate the unpacking function for a message class."""
     specs = fields_of(cls)  # type: ignore[arg-type]  # mypy: a class is hashable
     namespace: dict[str, Any] = {"cls": cls, "refuse": partial(_reject, cls), "scalars": _unpack_scalars}

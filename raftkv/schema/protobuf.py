@@ -8,14 +8,13 @@ messages without blocking the event loop.
 
 from collections.abc import Callable, Iterable
 from functools import cache, lru_cache
-from typing import Any, TypeVar
+from typing import Any
 
 from raftkv.errors import InvalidRequest, TooManyOps
 from raftkv.schema.base import ZERO, FieldSpec, Kind, fields_of
 from raftkv.schema.codegen import link, make_function
 from raftkv.schema.rows import EncodeRun, Layout, Rows, source_of
 
-M = TypeVar("M")
 Encode = Callable[[Any], bytes]
 
 MAX_NESTING = 150
@@ -219,7 +218,7 @@ decode{index}(value, data, start, position, bounds)
 bounds.nesting += 1"""
 
 
-def decode(cls: type[M], data: bytes, max_parts: int = MAX_PARTS) -> M:
+def decode[M](cls: type[M], data: bytes, max_parts: int = MAX_PARTS) -> M:
     """Decode a message. Raises InvalidRequest with Go's text, and TooManyOps for more than ``max_parts``."""
     message = cls()
     decode_into = _decoder_of(cls)  # type: ignore[arg-type]  # mypy: a class is hashable

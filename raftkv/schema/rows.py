@@ -7,10 +7,10 @@ tuples directly, and protobuf's keeps its latest results. Any other reader sees 
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import repeat
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
-Row: TypeAlias = tuple[Any, ...]
-EncodeRun: TypeAlias = Callable[[list[Row]], bytes]
+type Row = tuple[Any, ...]
+type EncodeRun = Callable[[list[Row]], bytes]
 
 RUN_BYTES: Final = 16 * 1024
 """Rows are encoded and cached in runs. A run ends once it reaches this size."""

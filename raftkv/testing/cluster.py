@@ -5,7 +5,7 @@ import re
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from types import TracebackType
-from typing import TYPE_CHECKING, Self, TypeVar
+from typing import TYPE_CHECKING, Self
 
 from raftkv.client import LeaseNotFound, SyncClient, Unreachable
 from raftkv.lab import cluster as local
@@ -21,7 +21,6 @@ from raftkv.testing.proxy import ClientProxy
 if TYPE_CHECKING:
     from raftkv.client.blocking import DualClient
 
-T = TypeVar("T")
 
 Name = str | int
 Names = Name | Collection[Name]
@@ -123,7 +122,7 @@ class BlockingCluster:
         """Return the client URL of one member."""
         return self._running().layout.member(self._name(name)).client_url
 
-    def client(self, *names: Names, timeout: float = 10.0) -> "DualClient":
+    def client(self, *names: Names, timeout: float = 10.0) -> DualClient:
         """Return a client that tries the named members in order, or all members.
 
         ``async with`` gives a ``Client``, and ``with`` a ``BlockingClient``.
@@ -340,7 +339,7 @@ class LocalCluster:
         """Return the client URL of one member."""
         return self.blocking.url(name)
 
-    def client(self, *names: Names, timeout: float = 10.0) -> "DualClient":
+    def client(self, *names: Names, timeout: float = 10.0) -> DualClient:
         """Return a client that tries the named members in order, or all members."""
         return self.blocking.client(*names, timeout=timeout)
 
@@ -417,6 +416,6 @@ def _joined(names: Names, separator: str) -> str:
     return str(names) if isinstance(names, Name) else separator.join(map(str, names))
 
 
-async def _in_thread(call: Callable[[], T]) -> T:
+async def _in_thread[T](call: Callable[[], T]) -> T:
     """Run a blocking call in a thread, so that the caller's event loop keeps running."""
     return await asyncio.to_thread(call)  # noqa: TID251 - this is a test's event loop, not a member's

@@ -67,7 +67,7 @@ def raftkv_shared_cluster(raftkv_session_cluster: LocalCluster) -> Iterator[Loca
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any]:
     """Add the members' last log lines to the report of a failed test."""
     outcome = yield
     if outcome.excinfo is not None:

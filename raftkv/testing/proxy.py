@@ -40,7 +40,7 @@ class ClientProxy:
             self.close()
             raise
 
-    def client(self, *, timeout: float | None = 10.0) -> "DualClient":
+    def client(self, *, timeout: float | None = 10.0) -> DualClient:
         """Return a client of ``urls``, for ``with`` or ``async with``."""
         from raftkv.client.blocking import DualClient
 

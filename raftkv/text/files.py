@@ -130,7 +130,7 @@ class LineReader:
         self._ready: deque[bytes] = deque()
         self._batches = self._split()
 
-    def __iter__(self) -> "LineReader":
+    def __iter__(self) -> LineReader:
         return self
 
     def __next__(self) -> str:

@@ -97,7 +97,7 @@ class _Handshake(ssl.SSLObject):
         assert isinstance(context, Context)
         try:
             super().do_handshake()
-        except (ssl.SSLWantReadError, ssl.SSLWantWriteError):
+        except ssl.SSLWantReadError, ssl.SSLWantWriteError:
             raise
         except ssl.SSLError as error:
             context.on_failure(_NOISE.sub("", error.strerror or str(error)))
@@ -292,7 +292,7 @@ def expiry_warning(path: str, now: datetime) -> str:
         text = _pem_text(path)
         is_list = "X509 CRL-----" in text and "CERTIFICATE-----" not in text
         end = read_revocations(text).expires if is_list else not_after(text)
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return ""  # unreadable files are reported when they are loaded
     if now < end:
         return ""

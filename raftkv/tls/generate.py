@@ -98,7 +98,7 @@ def is_signed_by(certificate: x509.Certificate, issuer: x509.Certificate) -> boo
     """Return whether the CA ``issuer`` has signed a certificate."""
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (InvalidSignature, UnsupportedAlgorithm, ValueError, TypeError):
+    except InvalidSignature, UnsupportedAlgorithm, ValueError, TypeError:
         return False
     return True
 
@@ -223,7 +223,7 @@ def certificates_in(path: Path) -> list[x509.Certificate]:
     """Return the certificates in a PEM file, or [] if it has none that can be read."""
     try:
         return x509.load_pem_x509_certificates(path.read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return []
 
 

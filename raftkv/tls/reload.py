@@ -3,7 +3,6 @@
 from collections.abc import Callable, Sequence
 from datetime import timedelta
 from pathlib import Path
-from typing import Generic, TypeVar
 
 from raftkv.errors import ConfigError
 from raftkv.tls.contexts import expiry_warning, utc_now
@@ -13,10 +12,9 @@ REMINDER_INTERVAL = timedelta(minutes=10)
 """After this time, the next handshake looks for expired files again, and repeats the warning."""
 
 Stamp = tuple[int, int, int]
-T = TypeVar("T")
 
 
-class ReloadingContext(Generic[T]):
+class ReloadingContext[T]:
     """A callable that returns SSL contexts built from files, and rebuilds them when a file changes.
 
     It is called for every handshake, which is when etcd reads its files; the check costs a few microseconds.

@@ -79,7 +79,7 @@ class Revocations(NamedTuple):
         try:
             (_, serial), _, (_, issuer), *_ = _signed_fields(certificate)
             revoked = self.serials.get(_name(issuer))
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             return "the certificate is not in DER"
         if revoked is None:
             return "there is no revocation list from the certificate's CA"
@@ -134,7 +134,7 @@ def crl_to_pem(data: bytes) -> str | None:
         ((tag, whole),) = _parts(data)
         (_, signed), *_ = _parts(whole)
         is_list = tag == SEQUENCE and any(kind in (UTC_TIME, GENERALIZED_TIME) for kind, _ in _parts(signed))
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         return None
     return (
         f"-----BEGIN X509 CRL-----\n{encodebytes(data).decode()}-----END X509 CRL-----\n" if is_list else None

@@ -490,7 +490,7 @@ def test_a_file_that_hangs_or_exits_while_loading_is_reported(
 
 
 @pytest.fixture
-def watching(workspace: Path) -> Iterator["subprocess.Popen[str]"]:
+def watching(workspace: Path) -> Iterator[subprocess.Popen[str]]:
     main(["learn", "start", "2"])
     (workspace / "random.py").write_text("raise SystemExit('not the standard module')", encoding="utf-8")
     command = [sys.executable, "-P", "-m", "raftkv", "learn", "check", "2", "--watch"]
@@ -499,9 +499,7 @@ def watching(workspace: Path) -> Iterator["subprocess.Popen[str]"]:
         os.kill(process.pid, signal.SIGINT)
 
 
-def test_watch_checks_again_when_the_file_is_saved(
-    workspace: Path, watching: "subprocess.Popen[str]"
-) -> None:
+def test_watch_checks_again_when_the_file_is_saved(workspace: Path, watching: subprocess.Popen[str]) -> None:
     assert watching.stdout is not None
     assert verdict(watching.stdout).startswith("WRONG  written")
     (workspace / "ex02_vote.py").write_text(

@@ -31,7 +31,7 @@ def environment(**variables: str) -> dict[str, str]:
 class Started(NamedTuple):
     """A running command, and the file that receives its stdout and stderr."""
 
-    process: "subprocess.Popen[bytes]"
+    process: subprocess.Popen[bytes]
     output: Path
 
     def wait_for(self, text: str) -> None:
@@ -56,7 +56,7 @@ class Command:
 
     def __call__(
         self, *words: str, stdin: str | None = None, **variables: str
-    ) -> "subprocess.CompletedProcess[str]":
+    ) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             [sys.executable, "-m", "raftkv", *words],
             cwd=self.directory,
@@ -69,7 +69,7 @@ class Command:
         )
 
     @contextmanager
-    def started(self, *words: str, **variables: str) -> Iterator["Started"]:
+    def started(self, *words: str, **variables: str) -> Iterator[Started]:
         """Start the command in the background, and kill it when the block ends."""
         with (self.directory / "output").open("w", encoding="utf-8") as output:
             process = subprocess.Popen(
@@ -105,7 +105,7 @@ class Here(Command):
 
     def __call__(
         self, *words: str, stdin: str | None = None, **variables: str
-    ) -> "subprocess.CompletedProcess[str]":
+    ) -> subprocess.CompletedProcess[str]:
         output, errors = io.TextIOWrapper(io.BytesIO()), io.StringIO()
         before = signal.getsignal(signal.SIGTERM)
         try:

@@ -40,7 +40,7 @@ class Member:
         self.url = f"http://127.0.0.1:{self._server.server_port}"
 
     @contextmanager
-    def serving(self) -> Iterator["Member"]:
+    def serving(self) -> Iterator[Member]:
         thread = Thread(target=self._server.serve_forever, args=(0.01,))
         thread.start()
         try:

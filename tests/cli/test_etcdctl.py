@@ -70,7 +70,7 @@ def run_etcdctl(url: str) -> Program:
     return run
 
 
-def run_raftkv(url: str, monkeypatch: pytest.MonkeyPatch, output: "pytest.CaptureFixture[bytes]") -> Program:
+def run_raftkv(url: str, monkeypatch: pytest.MonkeyPatch, output: pytest.CaptureFixture[bytes]) -> Program:
     """Return a function that runs ``raftkv`` in this process, which is faster than a subprocess."""
 
     def run(words: list[str], stdin: bytes) -> tuple[int, str]:

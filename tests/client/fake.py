@@ -73,7 +73,7 @@ class Member:
         return [received.path for received in self.received]
 
     @asynccontextmanager
-    async def serving(self) -> AsyncIterator["Member"]:
+    async def serving(self) -> AsyncIterator[Member]:
         server = await asyncio.start_server(self._accept, "127.0.0.1", 0)
         self.url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
         try:
@@ -100,7 +100,7 @@ class Member:
                 received = Request(fields[0].split()[1], json.loads(body))
                 self.received.append(received)
                 await self.handler(received, Reply(writer, self.cut))
-        except (ConnectionError, asyncio.IncompleteReadError):
+        except ConnectionError, asyncio.IncompleteReadError:
             pass
         finally:
             writer.close()

@@ -122,7 +122,7 @@ async def test_timeouts_work_in_the_cleanup_of_a_cancelled_task(silent_url):
             ):
                 try:
                     await call
-                except (NoAnswer, Unreachable):  # on a busy machine, even connecting may time out
+                except NoAnswer, Unreachable:  # on a busy machine, even connecting may time out
                     outcomes.append(NoAnswer)
                 except LockTimeout:
                     outcomes.append(LockTimeout)

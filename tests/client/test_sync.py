@@ -54,7 +54,7 @@ class Streamer:
         self.url = f"http://127.0.0.1:{self._server.server_port}"
 
     @contextmanager
-    def serving(self) -> Iterator["Streamer"]:
+    def serving(self) -> Iterator[Streamer]:
         thread = Thread(target=self._server.serve_forever, args=(0.01,))
         thread.start()
         try:

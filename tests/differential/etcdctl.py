@@ -202,7 +202,7 @@ class Run:
         self._stack = ExitStack()
         self._hashes: dict[str, str] = {}
 
-    def __enter__(self) -> "Run":
+    def __enter__(self) -> Run:
         return self
 
     def __exit__(self, *_: object) -> None:

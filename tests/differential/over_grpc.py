@@ -55,7 +55,7 @@ class OverGrpc(System):
             return ERROR, [], _told(error)
         return 200, [], json_encode.encode(protobuf.decode(response, answer, len(answer)))
 
-    def open(self, call: Call) -> "GrpcStream":
+    def open(self, call: Call) -> GrpcStream:
         """Start a streaming call."""
         request, response, method = _how(call.path)
         values = JsonSplitter()

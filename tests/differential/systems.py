@@ -78,7 +78,7 @@ class System:
         host = self.place.client_url.removeprefix("http://")
         return http.client.HTTPConnection(host, timeout=SECONDS)
 
-    def open(self, call: Call) -> "Stream":
+    def open(self, call: Call) -> Stream:
         """Open a stream on a new connection."""
         return Stream(self.connection(), call)
 

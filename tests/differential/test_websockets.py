@@ -1,7 +1,7 @@
 """Bidirectional streams over a WebSocket, with one message per request and per response."""
 
 import json
-from typing import Any, TypeAlias
+from typing import Any
 
 import aiohttp
 import pytest
@@ -17,7 +17,7 @@ from tests.differential.systems import SECONDS, Pair, Run
 pytestmark = pytest.mark.e2e
 
 LINES = "2.4.websocket"
-Script: TypeAlias = list[dict[str, Any] | Call | int]
+type Script = list[dict[str, Any] | Call | int]
 """A dict is a message to send, a Call is a separate request, and an int counts messages to receive."""
 
 WATCH: Script = [

@@ -74,9 +74,7 @@ def command_of(unit: str, hosts: Hosts, number: int) -> list[str]:
 
 
 @contextmanager
-def started(
-    command: list[str], settings: Mapping[str, str], log: Path
-) -> Iterator["subprocess.Popen[bytes]"]:
+def started(command: list[str], settings: Mapping[str, str], log: Path) -> Iterator[subprocess.Popen[bytes]]:
     with log.open("ab") as output:
         process = subprocess.Popen(
             command, env=environment(**settings), stdin=subprocess.DEVNULL, stdout=output, stderr=output

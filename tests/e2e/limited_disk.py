@@ -30,7 +30,7 @@ class Volume:
             self.refusals += 1
             raise NoSpace(f"{path}: no space left on device")
 
-    def disk(self, **options) -> "LimitedDisk":
+    def disk(self, **options) -> LimitedDisk:
         """Return a disk whose files count against this volume."""
         return LimitedDisk(FileDisk(**options), self)
 

@@ -27,7 +27,7 @@ class Place(NamedTuple):
     folder: Path
 
     @classmethod
-    def free(cls, directory: Path, name: str = "n1") -> "Place":
+    def free(cls, directory: Path, name: str = "n1") -> Place:
         """Choose free ports, with the data directory ``directory/NAME``."""
         config = MemberConfig.on_free_ports(name, directory / name)
         return cls(name, config.client_url, config.peer_url, config.data)

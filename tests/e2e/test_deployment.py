@@ -71,7 +71,7 @@ class Host(NamedTuple):
     """A member, and the process that its unit started."""
 
     place: Place
-    process: "subprocess.Popen[bytes]"
+    process: subprocess.Popen[bytes]
 
 
 @contextmanager

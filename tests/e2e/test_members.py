@@ -33,7 +33,7 @@ class Writer:
         self.acknowledged: list[int] = []
         self._thread = threading.Thread(target=self._write)
 
-    def __enter__(self) -> "Writer":
+    def __enter__(self) -> Writer:
         self._thread.start()
         return self
 

@@ -172,7 +172,7 @@ class Load:
             key, value = f"{member.name}/{number}".encode(), b"value %d" % number
             try:
                 answer = put(member, key, value)
-            except (OSError, HTTPException):  # the member is down: the outcome is unknown
+            except OSError, HTTPException:  # the member is down: the outcome is unknown
                 answer = None
             succeeded = answer is not None and answer.status == 200
             if succeeded:

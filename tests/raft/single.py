@@ -3,7 +3,7 @@
 from collections import deque
 from collections.abc import Sequence
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreMaker, LongestTimeouts, figure_log, parts_of
 from raftkv.raft import (
@@ -33,8 +33,6 @@ from raftkv.raft.messages import (
     RequestVoteReply,
 )
 from raftkv.trace import Event
-
-T = TypeVar("T")
 
 
 class Single:
@@ -178,7 +176,7 @@ class Single:
 
     # ---------------------------------------------------------------- roles
 
-    def as_pre_candidate(self) -> "Single":
+    def as_pre_candidate(self) -> Single:
         """Become a pre-candidate."""
         self.timeout()
         assert self.status.role is Role.PRE_CANDIDATE
@@ -191,7 +189,7 @@ class Single:
         self.as_pre_candidate()
         return self.step(PreVoteReply(3, 1, self.status.term + 1, granted=True))
 
-    def as_candidate(self) -> "Single":
+    def as_candidate(self) -> Single:
         """Become a candidate, with pre-votes from all peers if the core uses PreVote."""
         if Part.PRE_VOTE not in self.parts:
             self.timeout()
@@ -203,7 +201,7 @@ class Single:
         assert self.status.role is Role.CANDIDATE
         return self
 
-    def as_leader(self, *, committed: bool = False) -> "Single":
+    def as_leader(self, *, committed: bool = False) -> Single:
         """Become leader with all votes. With ``committed``, all members also store the no-op entry."""
         self.as_candidate()
         term = self.status.term
@@ -253,6 +251,6 @@ class Single:
         return self.step(RequestPreVote(3, 1, term, *last))
 
 
-def of(kind: type[T] | tuple[type[T], ...], messages: Sequence[Message]) -> list[T]:
+def of[T](kind: type[T] | tuple[type[T], ...], messages: Sequence[Message]) -> list[T]:
     """Return the messages of the given type or types."""
     return [message for message in messages if isinstance(message, kind)]

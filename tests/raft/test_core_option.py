@@ -15,7 +15,7 @@ ROOT = Path(__file__).parents[2]
 SUBCLASS = "from raftkv.raft.core import Raft\n\nclass MyRaft(Raft):\n    pass\n"
 
 
-def pytest_on(core: str, *options: str, where: str = "tests/raft") -> "subprocess.CompletedProcess[str]":
+def pytest_on(core: str, *options: str, where: str = "tests/raft") -> subprocess.CompletedProcess[str]:
     command = [sys.executable, "-P", "-m", "pytest", where, "--confcutdir=tests", "-p", "no:cacheprovider"]
     command += [f"--core={core}", *options]
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False, timeout=120)

@@ -107,7 +107,7 @@ class Clocks:
         self.group.restart(OTHERS[0])
         self.pass_time(10)
 
-    def run(self, faults: Sequence["Fault"]) -> None:
+    def run(self, faults: Sequence[Fault]) -> None:
         """Inject four random ``faults`` into a leader that holds a lease, with recovery after each."""
         for _ in range(4):
             self.let_slow_one_lead()

@@ -71,7 +71,7 @@ def cases(function):
 def fails(function, *arguments, **options):
     try:
         function(*arguments, **options)
-    except (AssertionError, pytest.fail.Exception):
+    except AssertionError, pytest.fail.Exception:
         return True
     return False
 

@@ -199,7 +199,7 @@ class Scenario:
     async def _takes_a_put(self, name: str) -> bool:
         return (await self._put(name)).status == 200
 
-    async def _leader(self, names: "tuple[str, ...] | list[str]") -> str:
+    async def _leader(self, names: tuple[str, ...] | list[str]) -> str:
         """Wait until one of these leads and all of them follow it."""
         found: list[str] = []
 

@@ -149,7 +149,7 @@ def job_summary(tests: Sequence[Test], warnings: str = "") -> str:
     return "\n".join(lines) + "\n"
 
 
-def _run(command: list[str], directory: Path) -> "subprocess.CompletedProcess[str]":
+def _run(command: list[str], directory: Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(  # noqa: S603 (the teacher's commands)
         command,
         cwd=directory,

@@ -17,7 +17,7 @@ from math import ceil
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import FrameType
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from raftkv.classroom.answer import Endless
 from raftkv.classroom.claims import CONTRACT, LOADS, NO_EXCEPTION, WRITTEN
@@ -59,8 +59,6 @@ IMPORT_ERRORS = ("ImportError: ", "ModuleNotFoundError: ")
 
 PLACE = re.compile(r"(?P<file>\w+\.py)(?::(?P<line>\d{1,6}))? (?P<method>.{1,100})")
 """Matches ``file.py:12 method`` and ``file.py method``."""
-
-T = TypeVar("T")
 
 
 class Grade(NamedTuple):
@@ -404,7 +402,7 @@ def _follow_up_questions(lesson: Lesson, check: ScriptCheck, task: Task, sandbox
     return _optional(lambda: Examiner(lesson, check, task.seeds, sandbox.question).questions()) or []
 
 
-def _optional(ask: Callable[[], T]) -> T | None:
+def _optional[T](ask: Callable[[], T]) -> T | None:
     """Ask a sandbox for something that does not affect the points. Return None if that fails in any way."""
     try:
         return ask()

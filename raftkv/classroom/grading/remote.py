@@ -172,7 +172,7 @@ class RemoteObject:
     def __del__(self) -> None:
         self._channel.released.append(self._number)
 
-    def __call__(self, *arguments: Any) -> "RemoteObject":
+    def __call__(self, *arguments: Any) -> RemoteObject:
         """Instantiate the remote class and return a proxy for the instance."""
         return RemoteObject(self._channel, self._channel.ask("make", self._number, *arguments))
 
@@ -231,7 +231,7 @@ class StatusEncoder:
         fields[LOG_FIELD] = None  # it is sent as ``log_change``
         fields[PEERS_FIELD] = dict(status.peers)  # a copy, to compare with the next one
         fields[PEERS_FIELD + 1 :] = [(0, 0)]  # a constant election timer, which no check reads
-        different = tuple(compress(enumerate(fields), map(ne, fields, self._status)))
+        different = tuple(compress(enumerate(fields), map(ne, fields, self._status, strict=False)))
         self._status = fields
         return different, log_change
 
@@ -378,7 +378,7 @@ class RemoteCoreFactory:
         election_ticks: int,
         emit: Emit,
         **options: Any,
-    ) -> "RemoteCore":
+    ) -> RemoteCore:
         """Create a member's core. All cores of a cluster share one random generator in the sandbox."""
         # Each new generator gets a number, and only its first core carries its state. ``LongestTimeouts`` has
         # no state.

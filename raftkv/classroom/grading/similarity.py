@@ -46,7 +46,7 @@ def fingerprints(source: str) -> Fingerprints:
     """Return the fingerprints of a program, or none if it is invalid or too deeply nested."""
     try:
         functions = [one for one in ast.walk(ast.parse(source)) if isinstance(one, FUNCTIONS)]
-    except (SyntaxError, ValueError, RecursionError, MemoryError):
+    except SyntaxError, ValueError, RecursionError, MemoryError:
         return {}
     found = Fingerprints()
     for function in functions:

@@ -111,7 +111,7 @@ class Sandbox:
         self.released: list[int] = []  # see ``Channel`` for these two
         self.is_traced = False
 
-    def __enter__(self) -> "Sandbox":
+    def __enter__(self) -> Sandbox:
         return self
 
     def __exit__(self, *error: object) -> None:

@@ -7,7 +7,7 @@ starts them again later.
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from raftkv.classroom.project.lateness import Lateness
 
@@ -19,8 +19,6 @@ WINDOW_SECONDS, OVERLOADED_SHARE = 1.5, 0.8
 
 CALM_SHARE = 0.1
 """The limit grows by one after a window in which it was stalled for less than this share."""
-
-T = TypeVar("T")
 
 
 class Slots:
@@ -34,7 +32,7 @@ class Slots:
         self._clock = asyncio.get_running_loop().time
         self._adjusted = self._clock()
 
-    async def run(self, job: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    async def run[T](self, job: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Wait for a free slot, run the job, and return its result.
 
         If ``_adjust`` cancels the job because the grader is overloaded, the job queues again and starts over.

@@ -148,7 +148,7 @@ class Player:
         return playground.update() | {"isNew": last is None}
 
 
-def _playground(core: CoreChoice, first: str) -> "Playground":
+def _playground(core: CoreChoice, first: str) -> Playground:
     """Return a playground whose cluster is made by the command ``first``, such as ``cluster 3``.
 
     ``core`` is the name of a core, or a student's answer: its exercise's ``number``, its ``twist`` (a variant

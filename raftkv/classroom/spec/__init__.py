@@ -42,7 +42,7 @@ class Mismatch(Exception):
 class Seen(dict[str, Any]):
     """The observed values by their names in the paper, and the return value as ``RESULT``."""
 
-    def __init__(self, values: Mapping[str, Any], spec: "Spec") -> None:
+    def __init__(self, values: Mapping[str, Any], spec: Spec) -> None:
         super().__init__(values)
         self._spec = spec
 

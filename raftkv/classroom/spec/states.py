@@ -70,7 +70,7 @@ class State(NamedTuple):
     facts: Mapping[str, Any] = {}
     arguments: Mapping[str, Any] = {}
     inputs: tuple[Any, ...] = ()
-    earlier: "State | None" = None
+    earlier: State | None = None
 
     @property
     def configuration(self) -> Configuration:

@@ -144,7 +144,7 @@ def _root(text: str) -> Any:
     except yaml.reader.ReaderError as error:
         line = text.count("\n", 0, error.position) + 1
         raise TextError(line, f"remove the control character U+{error.character:04X}") from None
-    except (ValueError, OverflowError):  # PyYAML does not check the range of an escape or a version number
+    except ValueError, OverflowError:  # PyYAML does not check the range of an escape or a version number
         raise TextError(1, "not valid YAML: an escape or directive in this file is out of range") from None
     if len(documents) > 1:
         raise _BadLine(documents[1], "a second YAML document starts here; remove the `---` before it")

@@ -310,7 +310,7 @@ def config_fields(given: Mapping[str, str], warn: Warn) -> dict[str, str]:
     return fields
 
 
-def usable_config(fields: Mapping[str, str], warn: Warn) -> "Config":
+def usable_config(fields: Mapping[str, str], warn: Warn) -> Config:
     """Return the configuration, without the values of ``TUNING`` that only etcd takes. Raises ConfigError."""
     from raftkv.server.config import MAX_REQUEST_BYTES, Config
 
@@ -341,7 +341,7 @@ def usable_config(fields: Mapping[str, str], warn: Warn) -> "Config":
             return config
 
 
-def _warn_of_empty_values(fields: Mapping[str, str], config: "Config", warn: Warn) -> None:
+def _warn_of_empty_values(fields: Mapping[str, str], config: Config, warn: Warn) -> None:
     """Warn of the flags whose empty value allows nothing in etcd, but much here."""
     for name, allowed in ALLOW_LISTS.items():
         value = fields.get(name.replace("-", "_"))
@@ -351,7 +351,7 @@ def _warn_of_empty_values(fields: Mapping[str, str], config: "Config", warn: War
         warn("--auth-token is empty, so passwords get simple tokens; etcd would refuse every password")
 
 
-def _list_applies(name: str, config: "Config") -> bool:
+def _list_applies(name: str, config: Config) -> bool:
     """Return whether a member has connections of the kind that one of ``ALLOW_LISTS`` restricts."""
     if name == "host-whitelist":
         return not all(map(uses_tls, config.all_client_urls))
@@ -370,7 +370,7 @@ def _drop_obsolete_suites(fields: dict[str, str], warn: Warn) -> None:
         fields["cipher_suites"] = ",".join(others)
 
 
-def _with_listed_peer_urls(config: "Config", warn: Warn) -> "Config":
+def _with_listed_peer_urls(config: Config, warn: Warn) -> Config:
     """Advertise the member's URLs in ``--initial-cluster`` if both flags resolve to the same addresses."""
     from dataclasses import replace
 
@@ -393,13 +393,13 @@ def _is_same_place(some: Sequence[str], others: Sequence[str]) -> bool:
         return False
     try:
         left, right = ([_addresses_of(url) for url in side] for side in sides)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return False
     all_left, all_right = set().union(*left), set().union(*right)
     return all(one & all_right for one in left) and all(one & all_left for one in right)
 
 
-def _addresses_of(url: "SplitResult") -> set[tuple[str, object]]:
+def _addresses_of(url: SplitResult) -> set[tuple[str, object]]:
     """Return the scheme with each socket address that a URL resolves to."""
     import socket
 

@@ -63,7 +63,7 @@ def _next_step(arguments: argparse.Namespace, config: Config) -> str:
     """Say how to run a restored member, since a restore alone changes nothing that clients see."""
     try:
         layout = find_layout(arguments)
-    except (LocalError, OSError):  # the restore has succeeded, whatever is wrong with the local cluster
+    except LocalError, OSError:  # the restore has succeeded, whatever is wrong with the local cluster
         layout = None
     directory = Path(config.data_folder).resolve()
     if layout and any(layout.data(member).resolve() == directory for member in layout.members):

@@ -128,7 +128,7 @@ def _run(fields: Mapping[str, str]) -> int:
     return main.run(config)
 
 
-def _check_not_meant_to_join(config: "Config") -> None:
+def _check_not_meant_to_join(config: Config) -> None:
     """Raise ConfigError if a member would found a cluster because it ignores what ``member add`` printed."""
     from raftkv.server.datadir.layout import DataDir
     from raftkv.server.datadir.survey import State, survey

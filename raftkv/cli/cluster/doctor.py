@@ -180,7 +180,7 @@ def _processes(cluster: LocalCluster, status: ClusterStatus) -> Iterator[Finding
             yield Finding(f"{member.name} is running (pid {process.pid or serving_pid(layout, member)})")
 
 
-def _absent_members(diagnosis: "Diagnosis", stopped: Sequence[MemberPlace]) -> Iterator[Finding]:
+def _absent_members(diagnosis: Diagnosis, stopped: Sequence[MemberPlace]) -> Iterator[Finding]:
     """Report the members that are not running. Those that need the same cure share one finding."""
     from raftkv.lab.cluster import recovery  # imports much of the server
 
@@ -290,7 +290,7 @@ def _logs(layout: Layout, members: Sequence[MemberPlace]) -> Iterator[Finding]:
     for member in members:
         try:
             start = int(layout.log_start_file(member).read_bytes())
-        except (OSError, ValueError):  # it has not been started since an upgrade
+        except OSError, ValueError:  # it has not been started since an upgrade
             start = 0
         lines = tail(layout.log(member), LOG_LINES, start).lines
         if errors := [line for line in lines if " error " in line.partition(": ")[0]]:

@@ -84,7 +84,9 @@ def format_logs(logs: Sequence[MemberLog], indexes: range, columns: int) -> list
     else:
         lines = [line("", [log.name for log in logs]), line("INDEX", [_state(log) for log in logs])]
     for row in rows:
-        for label, *texts in zip_longest([row.label], *map(Cell.lines, row.cells, widths), fillvalue=""):
+        for label, *texts in zip_longest(
+            [row.label], *map(Cell.lines, row.cells, widths, strict=True), fillvalue=""
+        ):
             lines.append(line(label, texts))
     notes = [_legend(rows), *_findings(logs, indexes)]
     if len(logs) > 1 and any("…" in one for one in lines):

@@ -85,7 +85,7 @@ def _checked(given: Mapping[str, str], remembered: Mapping[str, str]) -> dict[st
     return {name: _for_members(name, text, config) if text else "" for name, text in given.items()}
 
 
-def _for_members(name: str, text: str, config: "Config") -> str:
+def _for_members(name: str, text: str, config: Config) -> str:
     from raftkv.server.config import OWN
 
     if name == "election-timeout":
@@ -100,7 +100,7 @@ def _for_members(name: str, text: str, config: "Config") -> str:
     return str(Path(text).absolute()) if name.endswith("-file") else text
 
 
-def _config(flags: Mapping[str, str]) -> "Config":
+def _config(flags: Mapping[str, str]) -> Config:
     from raftkv.cli.admin.etcd_flags import config_fields
     from raftkv.server.config import Config  # slow to import, and rarely needed here
 

@@ -137,7 +137,7 @@ def _record(line: str) -> dict[str, Any]:
                 "this is a JSON array, not JSON lines; convert it with jq -c '.[]'"
             ) from None
         raise _InvalidRecord(f"invalid JSON at column {error.colno}; {_EXAMPLE}") from None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise _InvalidRecord(f"the JSON is nested too deeply or has a huge number; {_EXAMPLE}") from None
     if not isinstance(record, dict):
         raise _InvalidRecord(f"this is not a JSON object; {_EXAMPLE}")
@@ -153,7 +153,7 @@ def _is_header(record: dict[str, Any], *, first: bool) -> bool:
 def _key_count(header: dict[str, Any]) -> int:
     try:
         return int(header.get("keys", 0))
-    except (ValueError, TypeError, OverflowError):
+    except ValueError, TypeError, OverflowError:
         raise _InvalidRecord('"keys" in the header must be a whole number') from None
 
 

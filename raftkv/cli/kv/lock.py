@@ -104,7 +104,7 @@ def _run_program(session: Session, response: dict[str, Any], arguments: argparse
     return code if code >= 0 else 128 - code  # as in a shell: 128 plus the number of the signal
 
 
-def _terminate(process: "subprocess.Popen[bytes]") -> None:
+def _terminate(process: subprocess.Popen[bytes]) -> None:
     """Send SIGTERM to a process, and to all that it has started unless it shares our terminal."""
     if process.returncode is not None:
         return

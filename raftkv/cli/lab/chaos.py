@@ -10,7 +10,7 @@ from collections.abc import Callable, Coroutine, Iterator, Sequence
 from functools import partial
 from itertools import count
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from raftkv.cli.args import parse_seconds
 from raftkv.cli.exits import Exit
@@ -48,8 +48,6 @@ from raftkv.platform.network import loop_factory
 from raftkv.platform.signals import on_stop
 from raftkv.text.values import counted
 
-T = TypeVar("T")
-
 EXITS = {
     RunVerdict.PASSED: Exit.OK,
     RunVerdict.FAILED: Exit.FAILED,
@@ -58,7 +56,7 @@ EXITS = {
 }
 
 
-def run_with_cleanup(work: Coroutine[Any, Any, T], on_signal: Callable[[], None] = lambda: None) -> T:
+def run_with_cleanup[T](work: Coroutine[Any, Any, T], on_signal: Callable[[], None] = lambda: None) -> T:
     """Run a coroutine, and cancel it on SIGINT or SIGTERM so that it can clean up.
 
     A second signal does not wait for the cleanup. Raises KeyboardInterrupt in both cases. A signal during the

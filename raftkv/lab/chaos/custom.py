@@ -32,5 +32,5 @@ class Node:
     peer_port: int
     address: tuple[str, int]
     peer_address: tuple[str, int]
-    cluster: Sequence["Node"] = field(repr=False, compare=False)
+    cluster: Sequence[Node] = field(repr=False, compare=False)
     extra_ports: tuple[int, ...] = ()

@@ -18,7 +18,7 @@ class _Sums(NamedTuple):
     positive: int = 0
     negative: int = 0
 
-    def plus(self, number: int) -> "_Sums":
+    def plus(self, number: int) -> _Sums:
         return _Sums(self.positive + max(number, 0), self.negative + min(number, 0))
 
 

@@ -1,7 +1,7 @@
 """Values of events: checked for their shape, made hashable for the checks, and printed for messages."""
 
 import json
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 TYPES = ("invoke", "ok", "fail", "info")
 """Types of events: the first begins an operation, the others complete it."""
@@ -98,10 +98,10 @@ class Many(NamedTuple):
     shape: Any
 
 
-Shape: TypeAlias = Any
+type Shape = Any
 """A type, a tuple of shapes, ``Maybe`` or ``Many``."""
 
-Shapes: TypeAlias = dict[str, tuple[tuple[Shape, ...], Shape]]
+type Shapes = dict[str, tuple[tuple[Shape, ...], Shape]]
 """Operation name -> the shapes of its arguments and of its response."""
 
 

@@ -25,7 +25,7 @@ class Anomaly(NamedTuple):
     text: str
     operations: tuple[Operation, ...] = ()
 
-    def converted(self, convert: Callable[[Operation], Operation]) -> "Anomaly":
+    def converted(self, convert: Callable[[Operation], Operation]) -> Anomaly:
         """Return the same anomaly with another form of each operation, such as one with times in seconds."""
         return self._replace(operations=tuple(map(convert, self.operations)))
 

@@ -102,7 +102,7 @@ class LocalCluster:
     @classmethod
     def open(
         cls, root: Path, say: Reporter = discard, note: Reporter = discard, clients: Clients | None = None
-    ) -> "LocalCluster":
+    ) -> LocalCluster:
         """Open the cluster in ``root``. Raises ``NoCluster``."""
         cluster = cls(layouts.load(root.resolve()), say, note, clients)
         cluster._is_behind_link = root.is_symlink()
@@ -126,7 +126,7 @@ class LocalCluster:
         any_ports: bool = False,
         settings: Mapping[str, str] | None = None,
         backup: Path | None = None,
-    ) -> "LocalCluster":
+    ) -> LocalCluster:
         """Open the cluster in ``root``, or create one there, without starting it.
 
         ``ports`` lists each member's client port and peer port; the default is etcd's usual ones, or with
@@ -668,7 +668,7 @@ class LocalCluster:
                 f"second cluster. Keep them with {command_hint('up')}; or kill them and delete their data"
             )
 
-    def _diagnose(self) -> "Diagnosis":
+    def _diagnose(self) -> Diagnosis:
         from raftkv.lab.cluster.diagnosis import Diagnosis  # imports much of the server
 
         return Diagnosis(self.layout, self.member_list())

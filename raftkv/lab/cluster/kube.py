@@ -90,7 +90,7 @@ class ApiServer:
         try:
             fields = json.loads(self._settings.read_text(encoding="utf-8"))
             return Settings(int(fields["port"]), str(fields["token"]), tuple(fields["flags"]))
-        except (OSError, ValueError, KeyError, TypeError):
+        except OSError, ValueError, KeyError, TypeError:
             return None
 
     def process(self) -> ProcessTree | None:

@@ -105,7 +105,7 @@ class MemberConfig(NamedTuple):
         client, peer = (f"http://{HOST}:{port}" for port in free_ports(2))
         return cls(name, client, peer, data)
 
-    def flags(self, cluster: Iterable["MemberConfig"]) -> list[str]:
+    def flags(self, cluster: Iterable[MemberConfig]) -> list[str]:
         """Return the flags that run this member, with ``cluster`` as its initial cluster."""
         peers = (f"{member.name}={member.advertise_peer_url or member.peer_url}" for member in cluster)
         return [

@@ -172,7 +172,7 @@ class Layout(NamedTuple):
         """Each member's client port and peer port, in the order of ``--ports``."""
         return tuple(port for member in self.members for port in (member.client_port, member.peer_port))
 
-    def with_ports(self, ports: Sequence[int]) -> "Layout":
+    def with_ports(self, ports: Sequence[int]) -> Layout:
         """Return this layout with other ports, given in the order of ``--ports``."""
         members = tuple(
             member._replace(client_port=client, peer_port=peer)
@@ -180,7 +180,7 @@ class Layout(NamedTuple):
         )
         return self._replace(members=members)
 
-    def with_flags(self, values: Mapping[str, str]) -> "Layout":
+    def with_flags(self, values: Mapping[str, str]) -> Layout:
         """Return this layout with these values for flags of ``serve``, by name. "" removes a flag."""
         wanted = [f"--{name}={value}" for name, value in values.items() if value]
         replaced = tuple(f"--{name}=" for name in values)
@@ -199,7 +199,7 @@ class Layout(NamedTuple):
         milliseconds = self.settings.get("election-timeout", "")
         return int(milliseconds) / 1000 if milliseconds.isdecimal() else DEFAULT_ELECTION_SECONDS
 
-    def with_tls(self) -> "Layout":
+    def with_tls(self) -> Layout:
         """Return this layout with TLS enabled. ``make_certificates`` creates the files it needs."""
         members = tuple(member._replace(certs=str(self.certs)) for member in self.members)
         return self._replace(members=members, tls=True)
@@ -444,7 +444,7 @@ def load(root: Path) -> Layout:
     marker = root / MARKER
     try:
         content = json.loads(marker.read_text(encoding="utf-8"))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         raise NoCluster(f"there is no cluster in {root}; start one with: {command_hint('up')}") from None
     except ValueError as error:
         raise NotOurs(

@@ -29,7 +29,7 @@ def load(path: Path) -> Process | None:
     try:
         fields = json.loads(path.read_text(encoding="utf-8"))
         pid, started, command = fields["pid"], fields["started"], fields["command"]
-    except (FileNotFoundError, ValueError, KeyError, TypeError):
+    except FileNotFoundError, ValueError, KeyError, TypeError:
         return None
     if not isinstance(pid, int) or pid <= 1 or not isinstance(started, str) or not isinstance(command, list):
         return None
@@ -62,9 +62,9 @@ def _is_copy(directory: Path, original: object) -> bool:
         return False
     try:
         return not directory.samefile(original)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False  # the directory was moved
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return True  # in doubt, leave the process alone
 
 

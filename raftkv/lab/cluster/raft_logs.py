@@ -35,7 +35,7 @@ class MemberLog:
     last_index: int = 0
     entries: dict[int, Entry] = field(default_factory=dict)
 
-    def first_difference(self, other: "MemberLog") -> int | None:
+    def first_difference(self, other: MemberLog) -> int | None:
         """Return the first fetched index at which both logs have an entry, and not the same one."""
         for index in sorted(self.entries.keys() & other.entries.keys()):
             mine, theirs = self.entries[index], other.entries[index]

@@ -59,7 +59,7 @@ def serving_first(
     return first + [member for member in layout.members if member not in first]
 
 
-def _wait_for_leader(layout: Layout, search: "_Search", note: Callable[[str], None]) -> None:
+def _wait_for_leader(layout: Layout, search: _Search, note: Callable[[str], None]) -> None:
     """Go on with the search while a majority could have a leader, and has none.
 
     A leader that no known fault separates from a majority is taken without its probe's answer. Over slow

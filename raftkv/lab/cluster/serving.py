@@ -28,7 +28,7 @@ def serving_pid(layout: Layout, member: MemberPlace) -> int | None:
     for path in (layout.data(member) / name for name in _WAL_LOCKS):
         try:
             pid = int(path.read_bytes())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
         if _is_served_by(layout, member, pid, path):
             return pid
@@ -73,7 +73,7 @@ def _recorded_command(layout: Layout, member: MemberPlace, pid: int) -> list[str
     try:
         record = json.loads(layout.process_file(member).read_bytes())
         return list(record["command"]) if record["pid"] == pid else []
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return []
 
 

@@ -306,7 +306,7 @@ def fetch_faults(layout: Layout, unreachable: Sequence[str]) -> dict[str, dict[s
         return {}
     try:
         return ClusterFaults(layout, unreachable).look()
-    except (LocalError, OSError):  # the token file is missing, so faults can be neither set nor read
+    except LocalError, OSError:  # the token file is missing, so faults can be neither set nor read
         return {}
 
 

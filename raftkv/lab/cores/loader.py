@@ -44,7 +44,7 @@ def recorded_twist(name: str) -> str:
     try:
         record = json.loads(decode_unicode(file.with_name(COURSE_RECORD).read_bytes()))
         return str(record[file.stem]["twist"])
-    except (OSError, ValueError, LookupError, TypeError):  # it is no answer, or has no twist
+    except OSError, ValueError, LookupError, TypeError:  # it is no answer, or has no twist
         return ""
 
 

@@ -8,13 +8,10 @@ cannot know which of its data is durable.
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import TypeVar
 
 from raftkv.errors import NoSpace, StorageError
 from raftkv.lab.faults.spec import DiskFault
 from raftkv.server.storage.disk import Disk, File, Lock
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -81,7 +78,7 @@ class FaultyDisk:
 
     # ---------------------------------------------------------------- used by FaultyFile
 
-    async def serialized(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def serialized[T](self, call: Callable[[], Awaitable[T]]) -> T:
         """Run a call after all earlier calls have finished."""
         async with self._serial:
             return await call()
@@ -180,7 +177,7 @@ class FaultyFile:
             self._failed = True
             raise
 
-    async def _run(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def _run[T](self, call: Callable[[], Awaitable[T]]) -> T:
         """Run a call after all earlier calls of the disk. It fails if an fsync of this file has failed."""
 
         async def checked() -> T:

@@ -7,7 +7,7 @@ source. Streams stay open, as they do for a while after a cable is cut, so neith
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from random import Random
-from typing import Final, TypeVar
+from typing import Final
 
 from raftkv.errors import PeerUnavailable
 from raftkv.lab.faults.links import FaultyLink
@@ -28,8 +28,6 @@ FETCH_SECONDS: Final = 5.0
 
 Ends = tuple[int, int]
 """Member ids of the sender and the receiver."""
-
-T = TypeVar("T")
 
 
 class FaultyTransport:
@@ -118,7 +116,7 @@ class FaultyTransport:
         if self._receiver is not None:
             self._receiver.receive(message)
 
-    async def _request(self, peer: int, deadline: float, call: Callable[[float], Awaitable[T]]) -> T:
+    async def _request[T](self, peer: int, deadline: float, call: Callable[[float], Awaitable[T]]) -> T:
         """Send a request over the outgoing link, and receive its response over the incoming link.
 
         ``call`` receives the seconds that remain until the deadline.

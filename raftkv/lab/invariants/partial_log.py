@@ -88,7 +88,7 @@ class PartialLog:
         self._kept, self.start, self.start_term = [], position, term
         self.end = position
 
-    def copy(self) -> "PartialLog":
+    def copy(self) -> PartialLog:
         """Return an independent copy."""
         return PartialLog(self._kept, self.start, self.start_term)
 

@@ -65,7 +65,7 @@ def is_schedule_file(path: Path) -> bool:
             return False
         with path.open("rb") as file:
             text = decode(file.read(MAX_BYTES))
-    except (OSError, TextError):
+    except OSError, TextError:
         return False
     top = takewhile(lambda line: line.lstrip()[:1] in ("", "#"), text.splitlines())
     return any(line.lower().split() == FORMAT.split() for line in top)

@@ -162,7 +162,7 @@ class AppendWorkload(BaseWorkload[AppendClient]):
         self._appends = dict.fromkeys(self._names, 0)
 
     @classmethod
-    def generate(cls, clients: int, random: Random) -> "AppendWorkload":
+    def generate(cls, clients: int, random: Random) -> AppendWorkload:
         """Create the workload with random parameters."""
         return cls(clients, lists=random.choice((2, 4, 8)), max_txn_items=random.choice((2, 4)))
 

@@ -87,7 +87,7 @@ class BankWorkload(BaseWorkload[BankClient]):
         self._names = NAMES[:accounts]
 
     @staticmethod
-    def generate(clients: int, random: Random) -> "BankWorkload":
+    def generate(clients: int, random: Random) -> BankWorkload:
         """Create the workload with a random number of accounts; fewer accounts mean more contention."""
         return BankWorkload(clients, accounts=random.choice((2, 3, ACCOUNTS)))
 

@@ -51,7 +51,7 @@ class CounterWorkload(BaseWorkload[CounterClient]):
         self._reads = reads
 
     @staticmethod
-    def generate(clients: int, random: Random) -> "CounterWorkload":
+    def generate(clients: int, random: Random) -> CounterWorkload:
         """Create the workload with a random share of reads."""
         return CounterWorkload(clients, reads=random.choice((0.2, 0.5, 0.8)))
 

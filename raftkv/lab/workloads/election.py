@@ -205,7 +205,7 @@ class ElectionWorkload(BaseWorkload[ElectionClient]):
         """Client -> the operations that remain after its campaign, before it campaigns again."""
 
     @staticmethod
-    def generate(clients: int, random: Random) -> "ElectionWorkload":
+    def generate(clients: int, random: Random) -> ElectionWorkload:
         """Create the workload with random parameters."""
         return ElectionWorkload(clients, seconds=random.choice((0.2, 1.0, 2.0)))
 

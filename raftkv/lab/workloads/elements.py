@@ -79,7 +79,7 @@ class SetWorkload(BaseWorkload[SetClient]):
         self._generated = 0
 
     @staticmethod
-    def generate(clients: int, random: Random) -> "SetWorkload":
+    def generate(clients: int, random: Random) -> SetWorkload:
         """Create the workload with random parameters."""
         return SetWorkload(clients, shared=random.random() < SHARED_RUN_SHARE)
 

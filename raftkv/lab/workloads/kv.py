@@ -198,7 +198,7 @@ class KvWorkload(BaseWorkload[Session]):
         self._initial_revision = 1
 
     @staticmethod
-    def generate(clients: int, random: Random, compactions: Compactions | None = None) -> "KvWorkload":
+    def generate(clients: int, random: Random, compactions: Compactions | None = None) -> KvWorkload:
         """Create the workload with random parameters."""
         size, style, keys = random.choice(SIZES), random.choice(STYLES), key_names(random.randint(1, KEYS))
         return KvWorkload(clients, keys=keys, style=style, size=size, compactions=compactions)
@@ -329,7 +329,7 @@ def fits(request: Request, response: Any) -> bool:
     if not isinstance(response, TxnResponse):
         return True
     branch, answers = branch_of(request, succeeded=response.succeeded), _answers_in(response)
-    return len(answers) == len(branch) and all(map(fits, branch, answers))
+    return len(answers) == len(branch) and all(map(fits, branch, answers, strict=True))
 
 
 def _answers_in(response: TxnResponse) -> list[Any]:

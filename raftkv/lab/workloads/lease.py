@@ -163,7 +163,7 @@ class LeaseWorkload(BaseWorkload[LeaseClient]):
         self._held: dict[int, int] = {}  # each client's current lease
 
     @staticmethod
-    def generate(clients: int, random: Random) -> "LeaseWorkload":
+    def generate(clients: int, random: Random) -> LeaseWorkload:
         """Create the workload with random parameters."""
         keys = random.choice((2, 6)) * max(1, clients // CLIENTS_PER_KEY_SET)
         return LeaseWorkload(clients, keys=keys, keep_probability=random.choice((0.8, 0.9, 0.98)))

@@ -177,7 +177,7 @@ class LockWorkload(BaseWorkload[LockClient]):
         """Client -> the operations that remain after its acquire, before it acquires again."""
 
     @staticmethod
-    def generate(clients: int, random: Random, name: str = FENCED) -> "LockWorkload":
+    def generate(clients: int, random: Random, name: str = FENCED) -> LockWorkload:
         """Create the workload with a random maximum pause, which may be longer than a lease."""
         return LockWorkload(
             clients, name=name, max_pause_seconds=random.choice((0.01, 0.1, MAX_TTL_SECONDS + 1.0))

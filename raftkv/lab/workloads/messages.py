@@ -1,7 +1,7 @@
 """Shorthands for building API requests and for reading their responses."""
 
 from collections.abc import Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.checkers.formats.runs_jsonl import prefix_end
@@ -24,8 +24,6 @@ from raftkv.schema.kv import (
     TxnResponse,
 )
 from raftkv.text.values import plain
-
-T = TypeVar("T")
 
 TxnPart = RangeRequest | PutRequest | DeleteRangeRequest
 """A request that a txn may contain."""
@@ -99,7 +97,7 @@ def has_value(key: str, value: str) -> Compare:
     return Compare(CompareResult.EQUAL, CompareTarget.VALUE, key.encode(), value=value.encode())
 
 
-def expect_type(kind: type[T], response: Any) -> T:
+def expect_type[T](kind: type[T], response: Any) -> T:
     """Return the response if it has the expected type. Raises WrongAnswer."""
     if not isinstance(response, kind):
         raise WrongAnswer(f"not a {kind.__name__}: {plain(response)}")

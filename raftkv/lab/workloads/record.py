@@ -4,7 +4,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from math import inf, nextafter
 from random import Random
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.checkers.elle.transactions import is_transaction, transaction_words
@@ -206,10 +206,7 @@ def unknown_operation(words: OperationWords) -> ConfigError:
     return ConfigError(f"unknown operation {' '.join(words)!r}")
 
 
-R = TypeVar("R", bound=Recorder)
-
-
-class BaseWorkload(Generic[R]):
+class BaseWorkload[R: Recorder]:
     """Base class of a workload. ``begin`` creates a client from its number."""
 
     probes: Sequence[str] = (READ,)

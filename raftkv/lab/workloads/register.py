@@ -120,7 +120,7 @@ class RegisterWorkload(BaseWorkload[RegisterClient]):
         self._generated = self._edges = 0
 
     @staticmethod
-    def generate(clients: int, random: Random) -> "RegisterWorkload":
+    def generate(clients: int, random: Random) -> RegisterWorkload:
         """Create the workload with a random number of registers."""
         return RegisterWorkload(clients, registers=random.choice((1, 3, 5)))
 

@@ -78,7 +78,7 @@ class Range(NamedTuple):
     end: bytes
 
     @staticmethod
-    def of(word: str) -> "Range":
+    def of(word: str) -> Range:
         """Parse a key, or a prefix followed by a star."""
         key = word.removesuffix("*").encode()
         return Range(key, prefix_end(key) if word.endswith("*") else b"")
@@ -371,7 +371,7 @@ class WatchWorkload(BaseWorkload[WatchClient]):
         self._generated = 0
 
     @staticmethod
-    def generate(clients: int, random: Random, compactions: Compactions | None = None) -> "WatchWorkload":
+    def generate(clients: int, random: Random, compactions: Compactions | None = None) -> WatchWorkload:
         """Create the workload with random parameters."""
         seconds, keys = random.choice((0.3, 1.0, 3.0)), random.choice((1, 4, 8))
         return WatchWorkload(clients, keys=keys, seconds=seconds, compactions=compactions)

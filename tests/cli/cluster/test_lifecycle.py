@@ -39,7 +39,7 @@ def create_cluster(command: Command, ports: str) -> None:
     LocalCluster.open_or_create(command.root, len(numbers) // 2, numbers, QUICK)
 
 
-def quick_up(command: Command, ports: str) -> "subprocess.CompletedProcess[str]":
+def quick_up(command: Command, ports: str) -> subprocess.CompletedProcess[str]:
     create_cluster(command, ports)
     return command("up")
 

@@ -27,7 +27,7 @@ RUNS = [
 ]
 
 
-def chaos(*arguments: str) -> "subprocess.CompletedProcess[str]":
+def chaos(*arguments: str) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, "-m", "raftkv", "chaos", *arguments]
     return subprocess.run(command, capture_output=True, text=True, timeout=280, check=False)
 

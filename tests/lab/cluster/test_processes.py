@@ -18,7 +18,7 @@ SECONDS = 20
 
 
 @pytest.fixture
-def process(tmp_path: Path) -> "processes.Process":
+def process(tmp_path: Path) -> processes.Process:
     """A process that prints "up" and sleeps. Each test that uses it kills it."""
     return processes.start(WAITING, tmp_path / "log", {})
 

@@ -41,7 +41,7 @@ def play_some(make: CoreMaker, seeds: range) -> None:
         schedule = Schedule(3, slow_disks=seed % 2 == 0, seed=seed, make=make, observer=ChecksAll)
         try:
             play(schedule, random_choices(Random(seed), 200))
-        except (AssertionError, RaftKvError):
+        except AssertionError, RaftKvError:
             continue  # expected from a mutant
 
 

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from resource import RLIMIT_NOFILE, getrlimit, setrlimit
 from socket import SO_LINGER, SOL_SOCKET
 from struct import pack
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftkv.schema import protobuf
 from raftkv.schema.kv import PutRequest, RangeRequest, RequestOp, SortTarget, TxnRequest
@@ -51,8 +51,8 @@ WATCHES: Final = 100_000
 WATCHES_PER_FRAME: Final = 500
 LARGEST_FRAME: Final = 16 * KIB
 
-Attack: TypeAlias = Callable[["Target"], Awaitable[None]]
-Connection: TypeAlias = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+type Attack = Callable[["Target"], Awaitable[None]]
+type Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 @dataclass
@@ -63,10 +63,10 @@ class Target:
     pace: Pace
     connections: int
     open: list[Connection]
-    watching: "Watching | None" = None
+    watching: Watching | None = None
 
     @asynccontextmanager
-    async def connect(self) -> AsyncGenerator[Connection, None]:
+    async def connect(self) -> AsyncGenerator[Connection]:
         """Connect, and close with a reset so that the local port does not stay in TIME_WAIT."""
         reader, writer = self.open.pop() if self.open else await asyncio.open_connection(HOST, self.port)
         writer.get_extra_info("socket").setsockopt(SOL_SOCKET, SO_LINGER, pack("ii", 1, 0))

@@ -38,7 +38,7 @@ def check_json(data: bytes) -> None:
     """Decode a request; the first byte selects its class."""
     try:
         message: Any = json_decode.decode(class_of(data), data[1:])
-    except (InvalidRequest, TooManyOps):
+    except InvalidRequest, TooManyOps:
         return
     check_encodings(message)
 
@@ -46,7 +46,7 @@ def check_json(data: bytes) -> None:
 def check_protobuf(data: bytes) -> None:
     try:
         message: Any = protobuf.decode(class_of(data), data[1:])
-    except (InvalidRequest, TooManyOps):
+    except InvalidRequest, TooManyOps:
         return
     check_encodings(message)
 
@@ -112,7 +112,7 @@ class FakeLoop:
     def call_soon(self, callback: Callable[..., object], *args: object, context: object = None) -> None:
         self.due.append((callback, args))
 
-    def call_later(self, delay: float, callback: Callable[..., object], *args: object) -> "FakeLoop":
+    def call_later(self, delay: float, callback: Callable[..., object], *args: object) -> FakeLoop:
         return self
 
     def cancel(self) -> None:
@@ -121,7 +121,7 @@ class FakeLoop:
     def add_done_callback(self, callback: Callable[..., object]) -> None:
         """Do nothing; the loop also stands in for its tasks."""
 
-    def create_task(self, task: Any) -> "FakeLoop":
+    def create_task(self, task: Any) -> FakeLoop:
         task.close()
         return self
 

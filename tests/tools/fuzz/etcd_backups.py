@@ -32,7 +32,7 @@ def check_database(data: bytes) -> None:
     """Import a database. If it is accepted, a member must be able to start from it and export it."""
     try:
         machine = etcd_reader(data).load()
-    except (BackupDamaged, FormatTooNew):
+    except BackupDamaged, FormatTooNew:
         with suppress(BackupDamaged, FormatTooNew):
             etcd_reader(data).summarize()
         return

@@ -155,7 +155,7 @@ def check_machine(data: bytes) -> None:
             loader.add(PARTS[(piece or b"\0")[0] % len(PARTS)], 1, piece[1:])
         while loader.finish_step():
             pass
-    except (PeerProtocolError, FormatTooNew):
+    except PeerProtocolError, FormatTooNew:
         return
     machine = Machine()
     machine.restore(loader)

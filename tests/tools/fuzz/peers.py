@@ -124,7 +124,7 @@ def hello_examples() -> Iterator[bytes]:
 def check_question(data: bytes) -> None:
     try:
         question = decode_rpc_request(data)
-    except (NotCapable, PeerProtocolError):
+    except NotCapable, PeerProtocolError:
         return
     assert decode_rpc_request(encode_rpc_request(question)) == question
 
@@ -162,7 +162,7 @@ ACCESS: tuple[CommandRequest, ...] = (
 def check_command(data: bytes) -> None:
     try:
         command = decode_command(data)
-    except (FormatTooNew, PeerProtocolError):
+    except FormatTooNew, PeerProtocolError:
         return
     assert decode_command(encode_command(command.request_id, command.request, command.principal)) == command
 

@@ -2,14 +2,11 @@
 
 import asyncio
 from collections.abc import Callable
-from typing import TypeVar
 
 from raftkv.testing import LocalCluster
 
-T = TypeVar("T")
 
-
-async def with_a_member(ask: Callable[[str], T]) -> T:
+async def with_a_member[T](ask: Callable[[str], T]) -> T:
     """Start a member, call ``ask`` with its URL in a thread, and return the result."""
     async with LocalCluster(1) as cluster:
         url = cluster.url("n1")

@@ -27,7 +27,7 @@ PROPERTIES = read_properties(Path(__file__).with_name("cases.txt"))
 class Client:
     """A watcher that checks each batch against the changes that it should receive next."""
 
-    def __init__(self, stage: "HubStage", name: str, prefix: str, revision: int) -> None:
+    def __init__(self, stage: HubStage, name: str, prefix: str, revision: int) -> None:
         self._stage, self.name, self._prefix = stage, name, prefix
         self.next = self._start = revision
         self.free_slots = stage.capacity

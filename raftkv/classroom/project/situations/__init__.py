@@ -27,8 +27,8 @@ class Situation(NamedTuple):
     text: str
     script: Callable[[Peers], Awaitable[None]]
     size: int
-    only_round: "Callable[[int], Situation] | None" = None
-    shorter: "Callable[[], Iterable[Situation]] | None" = None
+    only_round: Callable[[int], Situation] | None = None
+    shorter: Callable[[], Iterable[Situation]] | None = None
 
 
 def situation(

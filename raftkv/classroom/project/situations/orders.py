@@ -3,13 +3,9 @@
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import Enum
 from itertools import product
-from typing import TypeVar
-
-M = TypeVar("M", bound=Enum)
-"""A move. Its value says what happens, in the words of a report."""
 
 
-def every_order(
+def every_order[M: Enum](
     moves: Sequence[M], length: int, is_useful: Callable[[tuple[M, ...]], bool]
 ) -> list[tuple[M, ...]]:
     """Return the useful orders of up to ``length`` moves, shortest first.
@@ -26,7 +22,7 @@ def every_order(
     return [order for order in orders if order not in prefixes]
 
 
-def shorter_orders(order: tuple[M, ...]) -> Iterator[tuple[M, ...]]:
+def shorter_orders[M: Enum](order: tuple[M, ...]) -> Iterator[tuple[M, ...]]:
     """Yield each different order that lacks one of the moves, beginning with the last."""
     yield from dict.fromkeys(
         order[:position] + order[position + 1 :] for position in reversed(range(len(order)))

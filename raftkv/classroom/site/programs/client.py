@@ -93,7 +93,7 @@ class Connection:
         process.note(etcd.store.revision)
         return response
 
-    async def grant(self, ttl: int, lease_id: int = 0, *, renew: bool = True) -> "Lease":
+    async def grant(self, ttl: int, lease_id: int = 0, *, renew: bool = True) -> Lease:
         """Grant a lease, as ``raftkv.client.lease.Leases`` does."""
         granted = await self.call("", LeaseGrantRequest(ttl, lease_id), object, repeatable=True)
         return Lease(self._process, granted.ID, granted.TTL, is_renewed=renew)
@@ -106,7 +106,7 @@ class Connection:
 class Lost:
     """The event ``lost`` of a lease."""
 
-    def __init__(self, process: ClientProcess, lease: "Lease") -> None:
+    def __init__(self, process: ClientProcess, lease: Lease) -> None:
         self._process = process
         self._lease = lease
 

@@ -71,7 +71,7 @@ class Wait:
         """Whether the program waits for the next event of a watch."""
         return self.reason == AN_EVENT
 
-    def __await__(self) -> Generator["Wait", str, str]:
+    def __await__(self) -> Generator[Wait, str, str]:
         """Return the move that lets the program go on: ``step``, ``lose`` or ``delay``."""
         return (yield self)
 

@@ -148,7 +148,7 @@ def _check_call(place: str, name: str, call: str) -> None:
         raise ConfigError(f"{place}: {name!r:.40} cannot be a program's name; use one word")
     try:
         is_call = isinstance(ast.parse(call, mode="eval").body, ast.Call)
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         is_call = False
     if not is_call:
         raise ConfigError(f'{place}: {call!r:.60} is not a call in Python, such as book(client, "{name}")')

@@ -147,7 +147,7 @@ class World:
     what has happened in ``news``. ``harm`` is the text of the check that has failed, if one has.
     """
 
-    def __init__(self, setup: Setup, on_move: Callable[["World", str], None] | None = None) -> None:
+    def __init__(self, setup: Setup, on_move: Callable[[World, str], None] | None = None) -> None:
         self.setup = setup
         self.etcd = Etcd()
         self.news: list[tuple[Any, ...]] = []  # what has happened in the present move, for its caption

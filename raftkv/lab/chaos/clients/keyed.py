@@ -8,7 +8,7 @@ from functools import partial
 from itertools import cycle, islice
 from math import inf
 from random import Random
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from raftkv.lab.chaos.checks.verdict import OPERATIONS, violation
 from raftkv.lab.chaos.clients.calls import Call, check_registers, history_lines, is_plainly_invalid
@@ -58,8 +58,6 @@ MAX_WATCHED_CALLS = 2000
 AVAILABILITY = "availability"
 """Name of the check for ``--availability``."""
 
-C = TypeVar("C", bound=Call)
-
 
 class Plan(NamedTuple):
     """The settings of the clients. ``consistency`` is the claim for transactions, and ``model`` a user's."""
@@ -76,7 +74,7 @@ class Plan(NamedTuple):
     model: Model | None = None
 
     @staticmethod
-    def of(options: RunOptions, generator: Generator, usual: Mix) -> "Plan":
+    def of(options: RunOptions, generator: Generator, usual: Mix) -> Plan:
         """Return the plan for a run's options, which override the ``usual`` mix."""
         mix = usual._replace(
             keys=options.key_count or usual.keys,
@@ -96,7 +94,7 @@ class Plan(NamedTuple):
         )
 
 
-class KeyedClients(ABC, Generic[C]):
+class KeyedClients[C: Call](ABC):
     """The ``RunClients`` of a run, numbered from 1, and their ``calls``. Each client stays with one node."""
 
     def __init__(self, system: System, plan: Plan) -> None:

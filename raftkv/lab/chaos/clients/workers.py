@@ -191,7 +191,7 @@ class _Worker:
             operate = partial(self._operate, random, connection)
             await self._workers.traffic.run_client(random, keep_going, operate)
 
-    async def _operate(self, random: Random, connection: "_Connection") -> Outcome | None:
+    async def _operate(self, random: Random, connection: _Connection) -> Outcome | None:
         """Run one random operation at this client's node. Return its outcome, or None if it sent nothing."""
         node = self._workers.node_of(self._slot)
         if (words := self._draw(random, node)) is None:
@@ -300,7 +300,7 @@ class _Connection:
         self._stack = AsyncExitStack()
         self._port: CountingPort | None = None
 
-    async def __aenter__(self) -> "_Connection":
+    async def __aenter__(self) -> _Connection:
         return self
 
     async def __aexit__(self, *_: object) -> None:

@@ -80,7 +80,7 @@ class FaultSequence:
                 if not self._leader:
                     await self._reunite()
                 await self._run_step(next(self._steps))
-            except (Stalled, _OutOfTime):
+            except Stalled, _OutOfTime:
                 self._leader = ""
         self._cut_off(())
         self._traffic.release()

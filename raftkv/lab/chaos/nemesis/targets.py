@@ -4,7 +4,6 @@ from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from random import Random
-from typing import Generic, TypeVar
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.errors import NotApplicable
@@ -89,10 +88,7 @@ def release(system: System, names: list[str]) -> None:
     system.claims.difference_update(names)
 
 
-S = TypeVar("S", bound=System)
-
-
-class NodeFault(ABC, Generic[S]):
+class NodeFault[S: System](ABC):
     """Base class for faults that claim whole nodes, which other faults must then leave alone."""
 
     def __init__(self, choose: Choose) -> None:

@@ -69,7 +69,7 @@ class ProxyListener:
     def _accept(self) -> None:
         try:
             connection, (_host, source_port) = self._socket.accept()
-        except (BlockingIOError, ConnectionAbortedError):
+        except BlockingIOError, ConnectionAbortedError:
             return  # the client has already disconnected
         except OSError as error:
             if error.errno not in RESOURCE_ERRORS:

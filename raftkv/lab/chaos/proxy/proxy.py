@@ -144,7 +144,7 @@ class Proxy:
         await over
 
     def accept(
-        self, downstream: asyncio.Transport, port: int, over: "asyncio.Future[None]"
+        self, downstream: asyncio.Transport, port: int, over: asyncio.Future[None]
     ) -> Connection | None:
         """Register a connection, or return None if there are too many. ``over`` completes when it closes."""
         if self._listener is None or len(self.connections) >= MAX_CONNECTIONS:
@@ -168,7 +168,7 @@ class Proxy:
             connection.begin(self._topology.identify(member=0, port=port))
         return connection
 
-    def _done(self, connection: Connection, over: "asyncio.Future[None]") -> None:
+    def _done(self, connection: Connection, over: asyncio.Future[None]) -> None:
         """Forget a closed connection. If the node refused it, note that the node is not listening."""
         self.connections.discard(connection)
         if not over.done():
@@ -180,7 +180,7 @@ class Proxy:
 class _Downstream(asyncio.Protocol):
     """The asyncio protocol for the accepted side of a connection."""
 
-    def __init__(self, proxy: Proxy, port: int, over: "asyncio.Future[None]") -> None:
+    def __init__(self, proxy: Proxy, port: int, over: asyncio.Future[None]) -> None:
         self._proxy = proxy
         self._port = port
         self._over = over

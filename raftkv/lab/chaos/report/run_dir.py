@@ -19,7 +19,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import count
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 from raftkv import __version__
 from raftkv.lab.chaos.interface import Effect, FaultRecord, NodeState
@@ -43,8 +43,6 @@ _OLD_INCOMPLETE_CHANGE_LOG = (
 
 _OLD_KEEPS_CUT = "receives nothing"
 """The end of a step's detail that runs up to release 0.9.8 have in place of the field ``keeps_cut``."""
-
-T = TypeVar("T")
 
 
 def new_run_directory(prefix: str = "chaos-run") -> Path:
@@ -221,7 +219,7 @@ class RunDirectory:
         except (KeyError, TypeError, ValueError) as error:
             raise HistoryError(str(self.path / RUN), corruption(error)) from None
 
-    def read_lines(self, name: str, parse: Callable[[Any], T]) -> list[T]:
+    def read_lines[T](self, name: str, parse: Callable[[Any], T]) -> list[T]:
         """Return the records of one of the JSON lines files. Raises ``HistoryError`` with the line."""
         path = self.path / name
         if not path.exists():

@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from math import inf
 from pathlib import Path
 from random import Random
-from typing import Generic, TypeVar
 
 from raftkv.lab.chaos.errors import ChaosError, ChaosViolation, as_chaos_error
 from raftkv.lab.chaos.interface import Capability, Effect, NodeState, System, Undo
@@ -130,10 +129,8 @@ class LocalNode:
 SEARCHED_LINES = 1000
 """A stack trace that starts further from the end of a log is not shown."""
 
-N = TypeVar("N", bound=LocalNode)
 
-
-class LocalSystem(ProxiedSystem, Generic[N]):
+class LocalSystem[N: LocalNode](ProxiedSystem):
     """A system whose nodes are process trees on this machine. Their logs go to ``logs/`` in ``directory``."""
 
     capabilities = frozenset(

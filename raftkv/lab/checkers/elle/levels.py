@@ -62,7 +62,7 @@ class Level(NamedTuple):
         """Return whether an anomaly of this name violates the level."""
         return any(anomaly.removesuffix(one) in self.anomalies for one in SUFFIXES[: self.order + 1])
 
-    def implies(self, other: "Level") -> bool:
+    def implies(self, other: Level) -> bool:
         """Return whether this level forbids all that the other one does."""
         return self.anomalies >= other.anomalies and self.order >= other.order
 

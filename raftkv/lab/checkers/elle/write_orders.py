@@ -40,7 +40,7 @@ class Choice(NamedTuple):
     earlier: int
     later: int
 
-    def opposite(self) -> "Choice":
+    def opposite(self) -> Choice:
         """Return the other order of the two writes."""
         return Choice(self.key, self.later, self.earlier)
 
@@ -54,7 +54,7 @@ class Conflict:
     """
 
     cycle: list[tuple[int, Choice | None]]
-    causes: list["Conflict"]
+    causes: list[Conflict]
     guesses: frozenset[int]
 
 

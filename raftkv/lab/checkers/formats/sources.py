@@ -61,5 +61,5 @@ def _gunzip(data: bytes, name: str) -> bytes:
                     name, f"unpacks to more than {MAX_UNPACKED_BYTES:,} bytes; split the history"
                 )
         return gzip.decompress(data)
-    except (OSError, EOFError, zlib.error):
+    except OSError, EOFError, zlib.error:
         raise HistoryError(name, "the gzip data is truncated or corrupt") from None

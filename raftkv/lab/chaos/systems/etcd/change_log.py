@@ -54,7 +54,7 @@ class NodeWatcher:
                     await self._listen(port)
             except WrongAnswer as error:
                 self.anomalies.append(f"{self.name}: {error}")
-            except (RaftKvError, KeyError):
+            except RaftKvError, KeyError:
                 pass  # the node is down, or was removed and has no URL any more
             await asyncio.sleep(RETRY_SECONDS)
 

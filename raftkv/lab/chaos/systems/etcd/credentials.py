@@ -54,7 +54,7 @@ class Security(NamedTuple):
         """The scheme of the system's URLs."""
         return "https" if self.tls else "http"
 
-    def create_credentials(self, directory: Path) -> "Credentials":
+    def create_credentials(self, directory: Path) -> Credentials:
         """Generate the certificates, in ``directory``, and the password that these options need."""
         tls = None
         if self.tls:

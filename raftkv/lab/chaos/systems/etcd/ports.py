@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager, contextmanager
 from contextvars import ContextVar
 from functools import singledispatchmethod
 from types import TracebackType
-from typing import Any, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self
 
 from raftkv.client import Watch, errors, results
 from raftkv.client.endpoint import Endpoint
@@ -147,7 +147,6 @@ class _BasePort(ABC):
 
 # ---------------------------------------------------------------- one attempt at one node
 
-M = TypeVar("M")
 
 WAIT_SECONDS = 7.0
 """Timeout in seconds for requests that wait for other clients: a lock or a campaign."""
@@ -208,7 +207,7 @@ class HttpPort(_BasePort):
             yield responses
 
     @asynccontextmanager
-    async def _stream(self, path: str, message: Any, reply: type[M]) -> AsyncIterator[AsyncIterator[M]]:
+    async def _stream[M](self, path: str, message: Any, reply: type[M]) -> AsyncIterator[AsyncIterator[M]]:
         self.requests += 1
         with self._noting_failure():
             stream = await self._http.stream(self._node, path, message, reply, self._http.timeout)
@@ -222,7 +221,7 @@ class HttpPort(_BasePort):
         return self._http.endpoints.all[0]
 
 
-async def _responses(stream: Stream[M]) -> AsyncGenerator[M, None]:
+async def _responses[M](stream: Stream[M]) -> AsyncGenerator[M]:
     """Yield a stream's responses until it ends. A malformed line raises ``WrongAnswer``."""
     while True:
         try:
@@ -234,7 +233,7 @@ async def _responses(stream: Stream[M]) -> AsyncGenerator[M, None]:
         yield response
 
 
-async def _until_canceled(responses: AsyncIterator[WatchResponse]) -> AsyncGenerator[WatchResponse, None]:
+async def _until_canceled(responses: AsyncIterator[WatchResponse]) -> AsyncGenerator[WatchResponse]:
     async for response in responses:
         yield response
         if response.canceled:
@@ -255,7 +254,7 @@ FIRST_REVISION = 1
 """The lowest revision that a response header can contain."""
 
 
-_acting_port: ContextVar["ClientPort | None"] = ContextVar("acting_port", default=None)
+_acting_port: ContextVar[ClientPort | None] = ContextVar("acting_port", default=None)
 """The port whose call or watch is running. The tasks that its client starts inherit it."""
 
 
@@ -387,7 +386,7 @@ class ClientPort(_BasePort):
             yield responses
 
 
-async def _by_revision(watch: Watch) -> AsyncGenerator[WatchResponse, None]:
+async def _by_revision(watch: Watch) -> AsyncGenerator[WatchResponse]:
     """Yield a "created" response, then one response for each revision."""
     yield WatchResponse(header=_header(max(watch.next_revision - 1, FIRST_REVISION)), created=True)
     events: list[Event] = []

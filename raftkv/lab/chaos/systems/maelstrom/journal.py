@@ -5,7 +5,7 @@ from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass
 from operator import itemgetter
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from raftkv.lab.chaos.record import Record
 
@@ -17,8 +17,6 @@ MAX_ITEM_BYTES = 64 << 10
 
 MESSAGE_OVERHEAD_BYTES, STDERR_OVERHEAD_BYTES = 300, 120
 """The most that a line adds to its message or its text."""
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -35,7 +33,7 @@ class Traced:
     is_repeat: bool = False
 
 
-class _Newest(Generic[T]):
+class _Newest[T]:
     """The newest items whose sizes add up to at most ``room``, each with its time."""
 
     def __init__(self, room: int) -> None:

@@ -50,7 +50,7 @@ class Adapter:
                 continue
             try:
                 inspect.signature(getattr(self.user, method)).bind(*parameters)
-            except (AttributeError, TypeError):
+            except AttributeError, TypeError:
                 signature = f"{method}(self, {', '.join(parameters)})"
                 raise ConfigError(f"--system {name}: {self.name} needs a method {signature}") from None
 

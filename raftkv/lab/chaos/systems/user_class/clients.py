@@ -118,7 +118,7 @@ class CustomClients(KeyedClients[Call]):
             plain = json.loads(json.dumps(plain, allow_nan=False))
             if expected is None or expected.accepts(plain):
                 return plain
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             pass
         wanted = "a JSON value" if expected is None else expected.words
         raise ChaosError(

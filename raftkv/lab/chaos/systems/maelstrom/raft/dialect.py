@@ -147,7 +147,7 @@ class Sent(NamedTuple):
     body: Body
     rpc: Rpc | None = None
     note: str = ""
-    request: "Sent | None" = None
+    request: Sent | None = None
     is_repeat: bool = False
     time: float = 0.0
     spelling: str = ""  # the type as the node wrote it, where ``body`` may have the documented one instead
@@ -270,7 +270,7 @@ class Dialect:
         """Interpret a message. A missing field counts as zero, as Go's ``omitempty`` has it."""
         try:
             return Sent(src, dest, body, self._read(body))
-        except (TypeError, AttributeError):
+        except TypeError, AttributeError:
             return Sent(src, dest, body)
 
     def _read(self, body: Body) -> Rpc | None:
