@@ -6,7 +6,6 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from raftkv.cli.connection import (
     cluster_directory,
@@ -21,9 +20,14 @@ from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.parser import build_parser, cluster_flags
 from raftkv.errors import RaftKvError
 from raftkv.platform.console import quote
-
-if TYPE_CHECKING:
-    from raftkv.lab.cluster.layout import Layout
+lazy from raftkv.cli.cluster.parser import serve_flags
+lazy from raftkv.cli.transport import parse_endpoint
+lazy from raftkv.client import Refused
+lazy from raftkv.client.classification import NOT_SERVING, classify
+lazy from raftkv.lab.cluster.advice import commands, for_missing_cluster, for_stopped_cluster
+lazy from raftkv.lab.cluster.errors import command_hint
+lazy from raftkv.lab.cluster.layout import HOST, MARKER, Layout, default_root, load, nearest_root
+lazy from raftkv.lab.cluster.quorum import explain_failure
 
 _ADVICE_BY_MESSAGE = (
     (
@@ -54,12 +58,8 @@ def local_advice(error: Exception, arguments: argparse.Namespace) -> str:
     """Return advice that depends on the local clusters of this machine, or ""."""
     match type(error).__name__:
         case "NoCluster":
-            from raftkv.lab.cluster.advice import for_missing_cluster  # slow to import
-
             return for_missing_cluster()
         case "PermissionError" if not arguments.data:
-            from raftkv.lab.cluster.layout import MARKER
-
             if MARKER in str(error):  # falling back to the usual port could reach another cluster
                 flags = "--endpoints URL or --data DIR" if hasattr(arguments, "is_client") else "--data DIR"
                 return f"raftkv looked for a local cluster there; name your cluster with {flags}"
@@ -76,11 +76,6 @@ def _cluster_state(error: Exception, arguments: argparse.Namespace) -> str:
     layout = find_layout(arguments)
     if layout is None:
         return ""
-    from raftkv.cli.transport import parse_endpoint
-    from raftkv.lab.cluster.advice import for_stopped_cluster  # slow to import
-    from raftkv.lab.cluster.layout import HOST
-    from raftkv.lab.cluster.quorum import explain_failure
-
     if stopped := for_stopped_cluster(layout):
         return stopped if local_layout(arguments) else ""
     addresses = [parse_endpoint(url, "http") for url in endpoints(arguments)]
@@ -96,9 +91,6 @@ def _cluster_state(error: Exception, arguments: argparse.Namespace) -> str:
 
 def advice_for(error: Exception) -> str:
     """Return advice on what to do about an error, or "" if there is none to add."""
-    # Imported late: a command that succeeds may not need the lab.
-    from raftkv.lab.cluster.errors import command_hint
-
     match type(error).__name__:
         case "Unreachable" if getattr(error, "is_tls_failure", False):
             return ""  # a server is listening, so starting a cluster would not help
@@ -129,9 +121,6 @@ def advice_for(error: Exception) -> str:
 
 
 def _for_member_that_is_not_serving(error: Exception) -> str:
-    from raftkv.client import Refused
-    from raftkv.client.classification import NOT_SERVING, classify
-
     if isinstance(error, Refused) and classify(error) is NOT_SERVING:
         return "give another member in --endpoints; this one's log says what it is waiting for"
     return ""
@@ -139,8 +128,6 @@ def _for_member_that_is_not_serving(error: Exception) -> str:
 
 def _with_commands(advice: str) -> str:
     """Replace each placeholder with its ``_SUGGESTED_COMMANDS``."""
-    from raftkv.lab.cluster.advice import commands
-
     return re.sub(r"{(\w+)}", lambda key: commands(_SUGGESTED_COMMANDS[key[1]]), advice)
 
 
@@ -186,8 +173,6 @@ def _variables_name_other_cluster(arguments: argparse.Namespace) -> bool:
 
 def _up_options(arguments: argparse.Namespace, words: Sequence[str]) -> dict[str, str]:
     """Return the options of a failed ``up``, for the suggested ``words`` that repeat it on free ports."""
-    from raftkv.cli.cluster.parser import serve_flags
-
     parser = build_parser("up")
     defaults = parser.parse_args(["up"])
     # ``--data`` has its own rule, only a new cluster takes a backup, and another core has its own members.
@@ -224,8 +209,6 @@ def _deletes(arguments: argparse.Namespace, words: Sequence[str]) -> bool:
 
 def _data_option(arguments: argparse.Namespace, *, deletes: bool, also_default: bool) -> dict[str, str]:
     """Return ``--data``, unless a suggested command finds the cluster of ``arguments`` without it."""
-    from raftkv.lab.cluster.layout import MARKER, default_root, nearest_root
-
     directory = cluster_directory(arguments)
     is_here = not arguments.data and directory == default_root(os.environ, Path.cwd())
     if is_here and not os.path.exists(directory / MARKER):  # noqa: PTH110 - it must not raise
@@ -236,8 +219,6 @@ def _data_option(arguments: argparse.Namespace, *, deletes: bool, also_default: 
 
 
 def _readable_layout(arguments: argparse.Namespace) -> Layout | None:
-    from raftkv.lab.cluster.layout import load
-
     with suppress(RaftKvError, OSError):  # a hint must not hide the error that it is for
         if layout := find_layout(arguments):
             return load(layout.root.resolve())  # a temporary cluster is behind a link

@@ -8,6 +8,8 @@ from functools import cache
 from importlib import import_module
 from itertools import islice, takewhile
 from typing import Any, NoReturn
+lazy import json
+lazy from difflib import get_close_matches
 
 from raftkv.cli.exits import Exit
 from raftkv.errors import ConfigError
@@ -300,8 +302,6 @@ def after_options(words: Sequence[str], actions: Iterable[argparse.Action]) -> i
 
 def _closest(word: str, names: Collection[str]) -> list[str]:
     """Return the name that is most similar to a mistyped word, as a list of one; or [] if none is close."""
-    from difflib import get_close_matches  # a correct command line never needs it
-
     word = word.lower()
     # A longer or shorter form of a name is the likelier mistake: delete means del, not elect.
     same_start = [name for name in names if name.startswith(word) or word.startswith(name)]
@@ -313,8 +313,6 @@ class JsonParser(Parser):
 
     def fail(self, message: str) -> NoReturn:
         """Print the error as a JSON object on stdout, and exit with ``Exit.USAGE``."""
-        import json
-
         advice = f"see {self.prog} --help"
         report = {"error": message, "kind": "UsageError", "code": int(Exit.USAGE), "advice": advice}
         print(json.dumps(report, ensure_ascii=False))

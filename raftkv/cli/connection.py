@@ -8,18 +8,31 @@ import time
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
+lazy import getpass
 
 from raftkv.cli.args import LEADER, OUTPUT_FORMATS, parse_seconds
 from raftkv.errors import ConfigError
 from raftkv.text.switches import parse_switch
 from raftkv.tls.trust import Tls
-
-if TYPE_CHECKING:
-    from raftkv.cli.transport import CommandClient, ConnectionOptions
-    from raftkv.client import SyncClient
-    from raftkv.lab.cluster.layout import Layout, MemberPlace
+lazy from raftkv.cli.names import current_leader
+lazy from raftkv.cli.progress import StatusLine
+lazy from raftkv.cli.transport import CommandClient, ConnectionOptions
+lazy from raftkv.client import SyncClient
+lazy from raftkv.lab.cluster import LocalCluster, advice
+lazy from raftkv.lab.cluster.advice import for_missing_cluster
+lazy from raftkv.lab.cluster.errors import NoCluster
+lazy from raftkv.lab.cluster.layout import (
+    DEFAULT_PORTS,
+    HOST,
+    Layout,
+    MemberPlace,
+    default_root,
+    load,
+    nearest_root,
+)
+lazy from raftkv.lab.cluster.routing import default_search_seconds, serving_first
+lazy from raftkv.lab.cluster.serving import serving_pid
 
 MAINTENANCE_TIMEOUT_SECONDS = 300.0
 """Default timeout of maintenance calls, some of which process the whole store."""
@@ -62,8 +75,6 @@ def connect(
     login, tls = credentials(arguments), tls_settings(arguments)
     if keeps_order or layout is None:
         return _client(arguments, urls, options, login, tls, slow=slow)
-    from raftkv.lab.cluster.routing import default_search_seconds
-
     begin = time.monotonic()
     client = _client(arguments, endpoints_for_majority(arguments), options, login, tls, slow=slow)
     # A slow election outlasts the default timeout, which then applies to the request alone.
@@ -78,9 +89,6 @@ def endpoints_for_majority(arguments: argparse.Namespace) -> list[str]:
     urls, layout = endpoints(arguments), local_layout(arguments)
     if layout is None or given_endpoints(arguments):
         return urls
-    from raftkv.cli.progress import StatusLine
-    from raftkv.lab.cluster.routing import serving_first
-
     timeout = _timeout_seconds(arguments, "command_timeout")
     members = serving_first(layout, SEARCH_SHARE * timeout if timeout else None, StatusLine())
     return [member.client_url for member in members]
@@ -88,8 +96,6 @@ def endpoints_for_majority(arguments: argparse.Namespace) -> list[str]:
 
 def _check_own_member(layout: Layout, url: str) -> None:
     """Raise OSError if the program that has accepted a connection at a member's URL is not that member."""
-    from raftkv.lab.cluster.serving import serving_pid
-
     for member in layout.members:
         if member.client_url == url and serving_pid(layout, member) is None:
             raise ConnectionError(f"the program there is not your {member.name}")
@@ -104,8 +110,6 @@ def _client(
     *,
     slow: bool = False,
 ) -> CommandClient:
-    from raftkv.cli.transport import CommandClient  # imported late: some subcommands never contact a member
-
     wanted = _timeout_seconds(arguments, "command_timeout") or (
         MAINTENANCE_TIMEOUT_SECONDS if slow else COMMAND_TIMEOUT_SECONDS
     )
@@ -158,8 +162,6 @@ def select_destination(arguments: argparse.Namespace) -> None:
 
 def connection_options(arguments: argparse.Namespace) -> ConnectionOptions:
     """Return the options that apply to every connection. Raises ConfigError."""
-    from raftkv.cli.transport import ConnectionOptions
-
     token = (arguments.auth_jwt_token or os.environ.get("RAFTKV_AUTH_JWT_TOKEN", "")).strip()
     if token and (arguments.user or os.environ.get("RAFTKV_USER")):
         raise ConfigError("--auth-jwt-token and --user: choose one")
@@ -215,10 +217,8 @@ def _login(user: str, separate_password: str | None, advice: str) -> tuple[str, 
         raise ConfigError("the user's name is empty; give NAME or NAME:PASSWORD")
     given = password if colon else separate_password
     if given is None:
-        from getpass import getpass
-
         try:
-            given = getpass(f"password for {name}: ")
+            given = getpass.getpass(f"password for {name}: ")
         except EOFError as error:
             raise ConfigError(f"no password for {name}: {advice}") from error
     return name, given
@@ -249,8 +249,6 @@ def _doubt(arguments: argparse.Namespace, urls: list[str]) -> str:
     layout = local_layout(arguments)
     if layout and not is_inherited(arguments):
         return ""
-    from raftkv.lab.cluster import advice  # slow to import
-
     if layout:
         return advice.doubt_about_inherited_cluster(layout)
     return advice.doubt_about_usual_port(cluster_directory(arguments))
@@ -263,8 +261,6 @@ def etcdctl_means_other(urls: list[str]) -> bool:
 
 
 def _refusal(arguments: argparse.Namespace, urls: list[str], doubt: str) -> ConfigError:
-    from raftkv.lab.cluster.advice import for_missing_cluster
-
     lines = [
         f"{','.join(urls)} may not be the cluster that you mean: {doubt}",
         "choose one with --endpoints URL or --data DIR",
@@ -310,8 +306,6 @@ def _chosen_endpoints(arguments: argparse.Namespace) -> list[str]:
         ]
     if layout:
         return [member.client_url for member in layout.members]
-    from raftkv.lab.cluster.layout import DEFAULT_PORTS, HOST
-
     scheme = "http" if _given_tls(arguments) is None else "https"
     return [f"{scheme}://{HOST}:{DEFAULT_PORTS[0]}"]
 
@@ -325,9 +319,6 @@ def resolve_member(arguments: argparse.Namespace, layout: Layout, name: str) -> 
     if name != LEADER:
         return layout.member(name)
     if not hasattr(arguments, "resolved_leader"):
-        from raftkv.cli.names import current_leader  # slow to import
-        from raftkv.lab.cluster import LocalCluster
-
         timeout = _timeout_seconds(arguments, "command_timeout")
         arguments.resolved_leader = current_leader(LocalCluster(layout), timeout or None)
     return layout.member(arguments.resolved_leader)
@@ -368,23 +359,16 @@ def local_layout(arguments: argparse.Namespace) -> Layout | None:
 
 def cluster_directory(arguments: argparse.Namespace) -> Path:
     """Return the local cluster's directory, which need not exist."""
-    from raftkv.lab.cluster.layout import nearest_root
-
     return Path(arguments.data) if arguments.data else nearest_root(os.environ, Path.cwd())
 
 
 def is_inherited(arguments: argparse.Namespace) -> bool:
     """Return whether the local cluster is that of a parent directory, which the user has not named."""
-    from raftkv.lab.cluster.layout import default_root
-
     return not arguments.data and cluster_directory(arguments) != default_root(os.environ, Path.cwd())
 
 
 def find_layout(arguments: argparse.Namespace) -> Layout | None:
     """Return the local cluster, if there is one. Raises NoCluster if ``--data`` is given and has none."""
-    from raftkv.lab.cluster.errors import NoCluster
-    from raftkv.lab.cluster.layout import load
-
     try:
         return load(cluster_directory(arguments))
     except NoCluster:
@@ -411,8 +395,6 @@ def refuse_other_endpoints(arguments: argparse.Namespace) -> None:
 
 def _loopback_port(url: str) -> int | None:
     """Return the port of a URL whose host is a usual spelling of 127.0.0.1, or else None."""
-    from raftkv.lab.cluster.layout import DEFAULT_PORTS, HOST
-
     with suppress(ValueError):
         parts = urlsplit(url if "//" in url else f"//{url}")
         if parts.netloc and parts.hostname in (HOST, "localhost", "::1", "0.0.0.0", None):  # noqa: S104

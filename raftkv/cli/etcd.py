@@ -9,6 +9,7 @@ import sys
 import textwrap
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext, redirect_stderr
+lazy from difflib import get_close_matches
 
 from raftkv.cli.admin.etcd_flags import ALL_FLAGS, ETCD_FLAGS, NOTICE, REFUSED, TABLE, Warn, flags_in
 from raftkv.cli.admin.flags import FLAGS, given_twice
@@ -137,8 +138,6 @@ def _not_a_flag(word: str, switch: str) -> str:
 
 
 def _undefined(name: str) -> str:
-    from difflib import get_close_matches
-
     close = get_close_matches(name, ALL_FLAGS, n=1, cutoff=0.8)
     return f"flag provided but not defined: -{name}" + (f"; did you mean --{close[0]}?" if close else "")
 

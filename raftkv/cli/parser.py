@@ -21,6 +21,11 @@ from raftkv.cli.args import (
     subcommand,
 )
 from raftkv.cli.exits import Exit
+lazy from raftkv.cli.admin import parser as admin
+lazy from raftkv.cli.cluster import parser as cluster
+lazy from raftkv.cli.course import parser as course
+lazy from raftkv.cli.kv import parser as kv
+lazy from raftkv.cli.lab import parser as lab
 
 DESCRIPTION = "A Raft key-value store that speaks etcd v3's API."
 USAGE = "raftkv SUBCOMMAND [options] [arguments]"
@@ -122,24 +127,14 @@ def build_parser(*words: str, as_json: bool = False) -> Parser:
     subparsers = parser.add_subparsers(metavar="SUBCOMMAND", required=True, prog="raftkv")
     first = next(iter(words[after_options(words, parser.arguments()) :]), "")
     if first in _KEYS.names:
-        from raftkv.cli.kv import parser as kv
-
         kv.BUILDERS[first](subparsers)
     elif first in _ADMIN.names + _SERVER.names:
-        from raftkv.cli.admin import parser as admin
-
         admin.BUILDERS[first](subparsers)
     elif first in _COURSE.names:
-        from raftkv.cli.course import parser as course
-
         course.add_subcommands(subparsers)
     elif first in _LAB.names:
-        from raftkv.cli.lab import parser as lab
-
         lab.add_subcommands(subparsers)
     elif first in _LOCAL.names + _FAULTS.names + _KUBE.names:
-        from raftkv.cli.cluster import parser as cluster
-
         cluster.add_subcommands(subparsers)
     else:
         _add_all(subparsers)
@@ -153,12 +148,6 @@ def _overview() -> str:
 
 
 def _add_all(subparsers: Any) -> None:
-    from raftkv.cli.admin import parser as admin
-    from raftkv.cli.cluster import parser as cluster
-    from raftkv.cli.course import parser as course
-    from raftkv.cli.kv import parser as kv
-    from raftkv.cli.lab import parser as lab
-
     cluster.add_subcommands(subparsers)
     for add in (*kv.BUILDERS.values(), *admin.BUILDERS.values()):
         add(subparsers)

@@ -7,13 +7,14 @@ import sys
 import time
 from collections.abc import Callable
 from math import ceil
-from typing import TYPE_CHECKING, Self, TextIO
+from typing import Self, TextIO
+
+lazy from rich.console import Console
+lazy from rich.live import Live
+lazy from rich.text import Text
 
 from raftkv.cli.output import format_duration
 from raftkv.platform import signals
-
-if TYPE_CHECKING:
-    from rich.live import Live
 
 BAR_COLUMNS = 20
 REDRAW_SECONDS = 0.1
@@ -111,18 +112,12 @@ class StatusLine:
 
 def _overwrite_line(text: str) -> None:
     """Replace the terminal's current line. The text is cut, because a wrapped line cannot be overwritten."""
-    from rich.console import Console
-    from rich.text import Text
-
     sys.stderr.write("\r\x1b[K")
     Console(stderr=True).print(Text(text), end="", no_wrap=True, overflow="crop")
 
 
 def _live_line(stream: TextIO, text: Callable[[], str]) -> Live:
     """Return a display that keeps ``text()`` on one line of a terminal while it is started."""
-    from rich.console import Console
-    from rich.live import Live
-    from rich.text import Text
 
     class ConsoleWithCursor(Console):
         def show_cursor(self, show: bool = True) -> bool:  # noqa: FBT001, FBT002 (rich's signature)

@@ -6,6 +6,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
+lazy import readline
 
 from raftkv.cli.args import Parser, client_option_words
 from raftkv.cli.completion import candidates, subcommand_at
@@ -19,6 +20,7 @@ from raftkv.cli.stdin import command_input
 from raftkv.client.keys import prefix_of
 from raftkv.errors import RaftKvError
 from raftkv.platform import console
+lazy from raftkv.cli.cluster.lifecycle import open_cluster
 
 PROMPT = "raftkv> "
 MAX_HISTORY_LINES = 1000
@@ -62,14 +64,13 @@ def _run_lines(arguments: argparse.Namespace, parser: Parser) -> int:
 def _prompt_lines(arguments: argparse.Namespace, parser: Parser) -> Iterator[str]:
     """Yield the lines typed at the prompt, until Ctrl-D."""
     try:
-        import readline
+        is_libedit = "libedit" in (readline.__doc__ or "")
     except ImportError:  # Python was built without readline: no completion or history
         with suppress(EOFError):
             while True:
                 yield input(PROMPT)
         return
 
-    is_libedit = "libedit" in (readline.__doc__ or "")
     readline.parse_and_bind("bind ^I rl_complete" if is_libedit else "tab: complete")
     readline.set_completer_delims(" \t\n")
     readline.set_completer(Completer(arguments, parser).complete)
@@ -103,8 +104,6 @@ class Completer:
 
     def complete(self, text: str, state: int) -> str | None:
         """Return completion number ``state`` of ``text``, or None after the last. readline calls this."""
-        import readline
-
         if state == 0:
             self._found = self.offers(readline.get_line_buffer()[: readline.get_begidx()], text)
         return self._found[state] if state < len(self._found) else None
@@ -123,8 +122,6 @@ class Completer:
         return [f"{word} " for word in found if word.startswith(text)]
 
     def _members(self) -> list[str]:
-        from raftkv.cli.cluster.lifecycle import open_cluster  # most sessions do not need the lab
-
         try:
             return [member.name for member in open_cluster(self._arguments).layout.members]
         except RaftKvError, OSError:

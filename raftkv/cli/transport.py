@@ -3,7 +3,8 @@
 import http.client
 import json
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy from ssl import SSLContext
 
 from raftkv.client import SyncClient, WrongAnswer
 from raftkv.client.endpoint import Endpoint
@@ -12,9 +13,6 @@ from raftkv.errors import ConfigError
 from raftkv.platform.network import set_keepalive_times, unix_socket
 from raftkv.platform.signals import interruptible
 from raftkv.text.urls import UNIX_HOST, unix_path, uses_tls
-
-if TYPE_CHECKING:
-    from ssl import SSLContext
 
 
 class ConnectionOptions(NamedTuple):

@@ -23,7 +23,7 @@ The package has three parts. **The rules** decide, do no I/O, and serve both tra
 - ``sync`` sends requests and probes. ``sync_streams`` has watches, observations and held locks.
 """
 
-from typing import TYPE_CHECKING
+import sys
 
 from raftkv.client.endpoint import Endpoint
 from raftkv.client.errors import (
@@ -44,10 +44,23 @@ from raftkv.client.errors import (
     WrongAnswer,
 )
 from raftkv.errors import ConfigError, RaftKvError
-from raftkv.lazy import importing
 from raftkv.tls.trust import Tls
 
-if TYPE_CHECKING:
+# So that the command line starts without aiohttp. The browser's Python would import these at once.
+__lazy_modules__ = [
+    "raftkv.client.blocking",
+    "raftkv.client.client",
+    "raftkv.client.election",
+    "raftkv.client.lease",
+    "raftkv.client.lock",
+    "raftkv.client.results",
+    "raftkv.client.sync",
+    "raftkv.client.txn",
+    "raftkv.client.watch",
+    "raftkv.schema.kv",
+    "raftkv.schema.watch",
+]
+if sys.version_info >= (3, 15):
     from raftkv.client.blocking import (
         BlockingClient,
         BlockingElection,
@@ -67,42 +80,6 @@ if TYPE_CHECKING:
     from raftkv.client.watch import Event, Watch
     from raftkv.schema.kv import Compare, KeyValue, RequestOp, SortOrder, SortTarget
     from raftkv.schema.watch import EventType, FilterType
-else:
-    # Imported on first use, so that the command line starts without aiohttp. Hidden from type checkers,
-    # which would accept any misspelled name.
-    __getattr__ = importing(
-        __name__,
-        {
-            "BlockingClient": "blocking",
-            "BlockingElection": "blocking",
-            "BlockingHeld": "blocking",
-            "BlockingLeadership": "blocking",
-            "BlockingLease": "blocking",
-            "BlockingTxn": "blocking",
-            "BlockingWatch": "blocking",
-            "Client": "client",
-            "Committed": "results",
-            "Deleted": "results",
-            "Election": "election",
-            "Event": "position",
-            "Found": "results",
-            "Held": "lock",
-            "Leadership": "election",
-            "Lease": "lease",
-            "Result": "results",
-            "SyncClient": "sync",
-            "Txn": "txn",
-            "Watch": "watch",
-            "Written": "results",
-            "Compare": "raftkv.schema.kv",
-            "KeyValue": "raftkv.schema.kv",
-            "RequestOp": "raftkv.schema.kv",
-            "SortOrder": "raftkv.schema.kv",
-            "SortTarget": "raftkv.schema.kv",
-            "EventType": "raftkv.schema.watch",
-            "FilterType": "raftkv.schema.watch",
-        },
-    )
 
 __all__ = [
     "BlockingClient",

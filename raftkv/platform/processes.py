@@ -4,6 +4,8 @@ The system reuses pids, so a process is identified by its pid and start time. ps
 because the course and the simulator run without it.
 """
 
+__lazy_modules__ = ["psutil", "raftkv.platform", "raftkv.platform._spawn", "secrets", "subprocess"]
+
 import os
 import secrets
 import signal
@@ -14,13 +16,12 @@ import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NamedTuple, Self
+from typing import Any, NamedTuple, Self
+
+import psutil
 
 from raftkv.platform import python
 from raftkv.platform.clock import monotonic
-
-if TYPE_CHECKING:
-    import psutil
 
 if sys.platform == "win32":
     from raftkv.platform import _windows
@@ -129,8 +130,6 @@ class Process(NamedTuple):
         return bool(done)
 
     def _find(self) -> psutil.Process | None:
-        import psutil
-
         _reap()
         if self.pid <= 0 or not self.started:
             return None
@@ -209,8 +208,7 @@ def start(command: Sequence[str], log: Path, environment: Mapping[str, str]) -> 
 
     It outlives the shell, the terminal and the caller, and inherits no open file.
     """
-    import psutil  # noqa: F401 (fail now: a process that cannot be identified could never be stopped)
-
+    psutil.Process()  # fail now: a process that cannot be identified could never be stopped
     mark = new_mark()
     environment = {**environment, mark: "1"}
     if sys.platform == "win32":
@@ -239,8 +237,6 @@ def wait_until(condition: Callable[[], bool], seconds: float, interval: float = 
 
 def is_running(pid: int) -> bool:
     """Return whether some process has this pid, and has not exited."""
-    import psutil
-
     with _if_visible():
         return pid > 0 and not _has_exited(psutil.Process(pid))
     return pid > 0 and psutil.pid_exists(pid)  # /proc may hide the processes of other users
@@ -248,8 +244,6 @@ def is_running(pid: int) -> bool:
 
 def command_line(pid: int) -> str | None:
     """Return the command line of any process, for messages, or None if it is not visible."""
-    import psutil
-
     with _if_visible():
         return (
             " ".join(python.abbreviated(psutil.Process(pid).cmdline())).encode(errors="replace").decode()
@@ -260,8 +254,6 @@ def command_line(pid: int) -> str | None:
 
 def command_lines() -> dict[int, tuple[str, ...]]:
     """Return the arguments of all visible processes, by pid."""
-    import psutil
-
     found = {}
     for pid in psutil.pids():
         with _if_visible():
@@ -274,8 +266,6 @@ def port_holder(port: int, pids: Iterable[int] | None = None) -> int | None:
 
     A process that listens on the port comes before those that have a connection on it.
     """
-    import psutil
-
     found = _tcp_sockets(psutil.pids() if pids is None else pids)
     holders = [one for one in found if one.local_port == port]
     listeners = [one for one in holders if one.remote_port == 0]
@@ -284,8 +274,6 @@ def port_holder(port: int, pids: Iterable[int] | None = None) -> int | None:
 
 def is_port_closing(port: int) -> bool:
     """Return whether all TCP sockets with this local port are in TIME_WAIT, and there is at least one."""
-    import psutil
-
     with _if_visible():
         connections = psutil.net_connections("tcp")
         states = {one.status for one in connections if one.laddr and one.laddr.port == port}
@@ -317,8 +305,6 @@ def _tcp_sockets(pids: Iterable[int]) -> list[_TcpSocket]:
 
     On Linux, psutil would parse the system's table again for each process, which delays a proxy too long.
     """
-    import psutil
-
     table = _tcp_table() if _has_proc() else {}
     found: list[_TcpSocket] = []
     for pid in pids:
@@ -359,15 +345,11 @@ def _port_in(address: str) -> int:
 @contextmanager
 def _if_visible() -> Iterator[None]:
     """Skip the rest of the block if a process has exited, or the system hides it."""
-    import psutil
-
     with suppress(psutil.Error, OSError):
         yield
 
 
 def _tree(root: Process) -> list[psutil.Process]:
-    import psutil
-
     leader = root._find()  # noqa: SLF001
     found = [] if leader is None else [leader]
     session: list[psutil.Process] = []
@@ -402,8 +384,6 @@ def _younger(root: Process, pids: Iterable[int]) -> Iterator[int]:
 
 
 def _arguments(process: psutil.Process) -> tuple[str, ...]:
-    import psutil
-
     try:
         return tuple(process.cmdline())
     except psutil.ZombieProcess:  # its other threads may still be exiting
@@ -411,8 +391,6 @@ def _arguments(process: psutil.Process) -> tuple[str, ...]:
 
 
 def _has_exited(process: psutil.Process) -> bool:
-    import psutil
-
     with _if_visible():
         if sys.platform == "win32":
             return not process.is_running()
@@ -432,8 +410,6 @@ def _reap() -> None:
 
 
 def _is_stopped(process: psutil.Process) -> bool:
-    import psutil
-
     with _if_visible():
         if sys.platform == "win32":  # Windows may add a thread of its own to a suspended process
             return any(_windows.is_suspended(thread.id) for thread in process.threads()[:1])
@@ -455,8 +431,6 @@ def _start_time(pid: int) -> str:
 
     On Linux, psutil's ``create_time`` would change whenever the system's clock is set.
     """
-    import psutil
-
     with _if_visible():
         if not _has_proc():
             return f"{_CREATED_AT}{psutil.Process(pid).create_time():.6f}"

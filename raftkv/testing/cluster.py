@@ -5,7 +5,7 @@ import re
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from types import TracebackType
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 from raftkv.client import LeaseNotFound, SyncClient, Unreachable
 from raftkv.lab import cluster as local
@@ -17,10 +17,7 @@ from raftkv.lab.cluster.processes import wait_until
 from raftkv.lab.cluster.status import ClusterView
 from raftkv.lab.cluster.watchdog import CLUSTER, Watchdog
 from raftkv.testing.proxy import ClientProxy
-
-if TYPE_CHECKING:
-    from raftkv.client.blocking import DualClient
-
+lazy from raftkv.client.blocking import DualClient
 
 Name = str | int
 Names = Name | Collection[Name]
@@ -127,8 +124,6 @@ class BlockingCluster:
 
         ``async with`` gives a ``Client``, and ``with`` a ``BlockingClient``.
         """
-        from raftkv.client.blocking import DualClient
-
         tls = self._running().layout.members[0].tls
         urls = [self.url(name) for some in names or self.names for name in self._names(some)]
         return DualClient(urls, timeout=timeout, tls=tls)

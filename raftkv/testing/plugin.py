@@ -6,16 +6,15 @@ Every run of pytest imports this module, in any project. So it imports raftkv on
 nothing that pytest 7.2 with pluggy 1.0 lacks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from contextlib import closing
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
-if TYPE_CHECKING:
-    from raftkv.testing.cluster import LocalCluster
+lazy from raftkv.server import EmbeddedMember
+lazy from raftkv.testing.cluster import LocalCluster
+lazy from raftkv.testing.fixture_cluster import FixtureCluster
 
 MARKER = "raftkv_cluster"
 CLUSTER_FIXTURES = ("raftkv_cluster", "raftkv_session_cluster")
@@ -30,8 +29,6 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.fixture
 def raftkv_url() -> Iterator[str]:
     """Provide the URL of a new, empty store that serves etcd's gRPC and JSON APIs for one test."""
-    from raftkv.server import EmbeddedMember
-
     with EmbeddedMember() as member:
         yield member.url
 
@@ -39,8 +36,6 @@ def raftkv_url() -> Iterator[str]:
 @pytest.fixture
 def raftkv_cluster(request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
     """Run a private cluster for one test. The marker ``raftkv_cluster`` takes LocalCluster's arguments."""
-    from raftkv.testing.fixture_cluster import FixtureCluster
-
     marker = request.node.get_closest_marker(MARKER)
     with closing(FixtureCluster(*marker.args, **marker.kwargs) if marker else FixtureCluster()) as cluster:
         cluster.open()
@@ -50,8 +45,6 @@ def raftkv_cluster(request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
 @pytest.fixture(scope="session")
 def raftkv_session_cluster() -> Iterator[LocalCluster]:
     """Run one three-member cluster for the whole session, or for each xdist worker. Nothing resets it."""
-    from raftkv.testing.fixture_cluster import FixtureCluster
-
     with closing(FixtureCluster()) as cluster:
         cluster.open()
         yield cluster
@@ -80,7 +73,5 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any]:
         cluster = fixtures.get(name)
         if cluster is None:
             continue
-        from raftkv.testing.cluster import LocalCluster
-
         if isinstance(cluster, LocalCluster):
             report.sections += [(f"raftkv {one}", cluster.log(one, SHOWN_LINES)) for one in cluster.names]

@@ -4,14 +4,11 @@ import asyncio
 import threading
 from collections.abc import Callable, Collection, Sequence
 from random import Random
-from typing import TYPE_CHECKING
 
 from raftkv.lab.chaos.proxy.network import CLIENTS, UNKNOWN, LinkHold, Network
 from raftkv.lab.cluster import MemberPlace, free_ports
 from raftkv.lab.cluster.layout import HOST
-
-if TYPE_CHECKING:
-    from raftkv.client.blocking import DualClient
+lazy from raftkv.client.blocking import DualClient
 
 
 class ClientProxy:
@@ -42,8 +39,6 @@ class ClientProxy:
 
     def client(self, *, timeout: float | None = 10.0) -> DualClient:
         """Return a client of ``urls``, for ``with`` or ``async with``."""
-        from raftkv.client.blocking import DualClient
-
         return DualClient(self.urls, timeout=timeout)
 
     def cut(self) -> None:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final, NamedTuple
+lazy from tempfile import gettempdir
 
 from raftkv.errors import ConfigError
 from raftkv.platform import clock
@@ -251,8 +252,6 @@ def _read(context: Context, flag: str, path: str) -> None:
 
 def _read_revoked(context: Context, flag: str, path: str) -> None:
     """Load a revocation list in PEM or DER. The ``ssl`` module takes one only from a PEM file."""
-    from tempfile import gettempdir
-
     try:
         if (pem := crl_to_pem(Path(path).read_bytes())) is None:
             context.load_verify_locations(path)

@@ -2,6 +2,7 @@
 
 import re
 import ssl
+import subprocess
 import sys
 from datetime import timedelta
 from pathlib import Path
@@ -89,15 +90,12 @@ def test_invalid_names_are_rejected(
     assert not (tmp_path / "c").exists()
 
 
-def test_missing_cryptography_package_gives_install_advice(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    for name in ("raftkv.tls.generate", "raftkv.lab.cluster.certs"):
-        monkeypatch.delitem(sys.modules, name, raising=False)
-        monkeypatch.delattr(name, raising=False)
-    monkeypatch.setitem(sys.modules, "cryptography", None)
-    assert main(["certs", str(tmp_path / "c")]) == 2
-    assert "pip install 'raftkv[certs]'" in capsys.readouterr().err
+def test_missing_cryptography_package_gives_install_advice(tmp_path: Path) -> None:
+    code = "import sys; sys.modules['cryptography'] = None; from raftkv.cli.main import main; exit(main())"
+    command = [sys.executable, "-c", code, "certs", tmp_path / "c"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert done.returncode == 2
+    assert "pip install 'raftkv[certs]'" in done.stderr
 
 
 # ---------------------------------------------------------------- files that are away

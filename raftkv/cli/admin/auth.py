@@ -5,6 +5,7 @@ import os
 import sys
 from collections.abc import Iterator
 from typing import Any
+lazy import getpass
 
 from raftkv.cli.connection import connect
 from raftkv.cli.encoding import bytes_to_json, from_base64
@@ -87,10 +88,11 @@ def change_password(arguments: argparse.Namespace) -> int:
 def _new_password(name: str, arguments: argparse.Namespace) -> str:
     """Prompt for a password twice, or read one line from stdin. Raises ConfigError if it is empty."""
     if arguments.interactive == "true" and sys.stdin.isatty():
-        from getpass import getpass
-
         try:
-            password, again = getpass(f"new password for {name}: "), getpass("repeat the password: ")
+            password, again = (
+                getpass.getpass(f"new password for {name}: "),
+                getpass.getpass("repeat the password: "),
+            )
         except EOFError:
             password = again = ""
         if password != again:

@@ -7,6 +7,8 @@ from pathlib import Path
 
 from raftkv.cli.output import Summary, print_result, print_stderr
 from raftkv.errors import ConfigError
+lazy from raftkv.lab.cluster import certs
+lazy from raftkv.tls.generate import certificates_in, paths_of
 
 _CLIENT = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]*")
 _HOST = re.compile(r"[A-Za-z0-9*][A-Za-z0-9.-]*|[0-9a-fA-F:.]+")
@@ -24,8 +26,6 @@ Keep ca-key.pem and peer-ca-key.pem private: they sign new certificates. No memb
 
 def run(arguments: argparse.Namespace) -> int:
     """Generate the missing certificates, then list the new files and show how to use them."""
-    from raftkv.lab.cluster import certs
-
     clients = arguments.client or ["root"]
     for name in clients:
         if not _CLIENT.fullmatch(name) or name in certs.RESERVED_NAMES or name.endswith("-key"):
@@ -53,9 +53,6 @@ def _warnings(directory: Path, clients: list[str], *, renews: bool) -> Iterator[
 
     Reissuing them unasked could undo a revocation.
     """
-    from raftkv.lab.cluster import certs
-    from raftkv.tls.generate import certificates_in, paths_of
-
     for name in (*certs.MEMBER_FILES, *filter(_CLIENT.fullmatch, certs.clients_in(directory))):
         path, key = paths_of(directory, name)
         is_client = name not in certs.MEMBER_FILES

@@ -4,6 +4,7 @@ import argparse
 import time
 from collections.abc import Callable, Sequence
 from typing import Any
+lazy from concurrent.futures import ThreadPoolExecutor
 
 from raftkv.cli.connection import connect, endpoints
 from raftkv.cli.encoding import revision_of, to_base64
@@ -132,7 +133,5 @@ def _query_concurrently(urls: Sequence[str], query: Callable[[str], Any]) -> lis
     """Query all URLs concurrently, so that an unresponsive one does not delay the others."""
     if len(urls) == 1:
         return [query(urls[0])]
-    from concurrent.futures import ThreadPoolExecutor
-
     with ThreadPoolExecutor(max(1, len(urls))) as pool:
         return list(pool.map(query, urls))

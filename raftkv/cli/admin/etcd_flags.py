@@ -8,17 +8,16 @@ import argparse
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
+lazy import socket
+lazy from dataclasses import replace
+lazy from urllib.parse import SplitResult, urlsplit
 
 from raftkv.cli.admin.flags import ALLOW_LISTS, FLAGS
 from raftkv.errors import ConfigError
 from raftkv.text.switches import parse_switch
 from raftkv.text.urls import unix_path, uses_tls
-
-if TYPE_CHECKING:
-    from urllib.parse import SplitResult
-
-    from raftkv.server.config import Config
+lazy from raftkv.server.config import MAX_REQUEST_BYTES, Config
 
 Warn = Callable[[str], None]
 """Receives one line for the operator."""
@@ -312,8 +311,6 @@ def config_fields(given: Mapping[str, str], warn: Warn) -> dict[str, str]:
 
 def usable_config(fields: Mapping[str, str], warn: Warn) -> Config:
     """Return the configuration, without the values of ``TUNING`` that only etcd takes. Raises ConfigError."""
-    from raftkv.server.config import MAX_REQUEST_BYTES, Config
-
     fields = dict(fields)
     if fields.get("initial_cluster") == DEFAULT_CLUSTER and fields.get("name", "default") != "default":
         del fields["initial_cluster"]  # etcd cannot tell it from a flag that is not given
@@ -372,8 +369,6 @@ def _drop_obsolete_suites(fields: dict[str, str], warn: Warn) -> None:
 
 def _with_listed_peer_urls(config: Config, warn: Warn) -> Config:
     """Advertise the member's URLs in ``--initial-cluster`` if both flags resolve to the same addresses."""
-    from dataclasses import replace
-
     listed, advertised = config.initial_cluster.get(config.name), config.initial_advertise_peer_urls
     if listed is None or sorted(listed) == sorted(advertised) or not _is_same_place(listed, advertised):
         return config
@@ -383,8 +378,6 @@ def _with_listed_peer_urls(config: Config, warn: Warn) -> Config:
 
 def _is_same_place(some: Sequence[str], others: Sequence[str]) -> bool:
     """Return whether each URL of either list shares scheme, port and an address with one of the other."""
-    from urllib.parse import urlsplit
-
     if any(map(unix_path, (*some, *others))):
         return False
     sides = [[urlsplit(url) for url in urls] for urls in (some, others)]
@@ -401,8 +394,6 @@ def _is_same_place(some: Sequence[str], others: Sequence[str]) -> bool:
 
 def _addresses_of(url: SplitResult) -> set[tuple[str, object]]:
     """Return the scheme with each socket address that a URL resolves to."""
-    import socket
-
     return {(url.scheme, address) for *_, address in socket.getaddrinfo(url.hostname, url.port)}
 
 

@@ -18,6 +18,8 @@ from raftkv.cli.args import (
     true_or_false,
 )
 from raftkv.cli.kv.parser import CONSISTENCY_LEVELS, add_range_arguments
+lazy from raftkv.cli.admin.etcd_flags import add_other_flags
+lazy from raftkv.cli.admin.flags import FLAGS, add_flags
 
 _MEMBER = parent("member", metavar="MEMBER", help="member name or hexadecimal ID")
 _CLUSTER = parent("--cluster", action="store_true", help="use all members' endpoints, not only those given")
@@ -110,8 +112,6 @@ def _add_snapshot(subparsers: Any) -> None:
 
 
 def _add_restore_arguments(parser: ArgumentParser) -> None:
-    from raftkv.cli.admin.flags import FLAGS
-
     add = parser.add_argument
     names = ("name", "data-dir", "initial-cluster", "initial-cluster-token", "initial-advertise-peer-urls")
     for flag in FLAGS:
@@ -218,9 +218,6 @@ def _add_role(subparsers: Any) -> None:
 
 
 def _add_serve(subparsers: Any) -> None:
-    from raftkv.cli.admin.etcd_flags import add_other_flags
-    from raftkv.cli.admin.flags import add_flags
-
     text = "run one member in the foreground"
     parser = subcommand(subparsers, "serve", text, LazyHandler("admin.serve.run"), single_dash=True)
     add_flags(parser)

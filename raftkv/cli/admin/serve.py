@@ -7,7 +7,6 @@ import re
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
 
 from raftkv.cli.admin.etcd_flags import ALL_FLAGS, Warn, config_fields, usable_config
 from raftkv.cli.admin.flags import CHAOS_TOKEN, ETCD_FLAG_VARIABLES, given_twice, settings, unknown_variables
@@ -20,9 +19,11 @@ from raftkv.server.logs.sink import nonblocking_stderr
 from raftkv.server.logs.zap import ZapStream
 from raftkv.server.runtime.gc import gc_suspended
 from raftkv.text.switches import parse_switch
-
-if TYPE_CHECKING:
-    from raftkv.server.config import Config
+lazy from raftkv.cli.admin.config_file import read_config_file
+lazy from raftkv.lab import member
+lazy from raftkv.server.config import Config
+lazy from raftkv.server.datadir.layout import DataDir
+lazy from raftkv.server.datadir.survey import State, survey
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -77,8 +78,6 @@ def with_config_file(
     """Return the flags and their origins, from ``--config-file`` if it is among them. Raises ConfigError."""
     given = dict(given)
     if path := given.pop("config-file", ""):
-        from raftkv.cli.admin.config_file import read_config_file  # importing YAML takes a while
-
         if given:
             names = ", ".join(origins.get(name, f"--{name}") for name in given)
             warn(f"ignoring {names}: as in etcd, {path} replaces all flags and environment variables")
@@ -112,7 +111,7 @@ def _run(fields: Mapping[str, str]) -> int:
     os.environ["SSL_CERT_FILE"] = os.devnull
 
     with gc_suspended():  # modules are not garbage, and GC takes an eighth of their import time
-        from raftkv.server import main
+        from raftkv.server import main  # noqa: PLC0415 - it must run here
 
     if found is None:
         del os.environ["SSL_CERT_FILE"]
@@ -122,17 +121,12 @@ def _run(fields: Mapping[str, str]) -> int:
     if not (fields.get("initial_cluster") or fields.get("initial_cluster_state")):
         _check_not_meant_to_join(config)
     if config.needs_lab:
-        from raftkv.lab import member
-
         return member.run(config)
     return main.run(config)
 
 
 def _check_not_meant_to_join(config: Config) -> None:
     """Raise ConfigError if a member would found a cluster because it ignores what ``member add`` printed."""
-    from raftkv.server.datadir.layout import DataDir
-    from raftkv.server.datadir.survey import State, survey
-
     for variable in ("ETCD_INITIAL_CLUSTER_STATE", "RAFTKV_INITIAL_CLUSTER_STATE"):
         wants_to_join = os.environ.get(variable) == "existing"
         if wants_to_join and survey(DataDir(config.data_folder), config.wal_dir).state is State.EMPTY:

@@ -8,7 +8,7 @@ import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from raftkv import __version__
 from raftkv.cli.admin.flags import unknown_variables
@@ -28,9 +28,8 @@ from raftkv.lab.cluster.launcher import tail
 from raftkv.lab.cluster.layout import MARKER, Layout, MemberPlace, members_with_data, names_of, plan
 from raftkv.lab.cluster.serving import serving_pid
 from raftkv.lab.cluster.status import needs_login
-
-if TYPE_CHECKING:
-    from raftkv.lab.cluster.diagnosis import Diagnosis
+lazy from raftkv.lab.cluster import recovery
+lazy from raftkv.lab.cluster.diagnosis import Diagnosis
 
 MIN_FREE_BYTES = 1_000_000_000
 """Less free disk space than this is a problem. A member's WAL alone preallocates two 64 MiB segments."""
@@ -99,8 +98,6 @@ def examine(root: Path, clients: Clients, user: str = "") -> Iterator[Finding]:
     stopped, listed = cluster.stopped_members(), cluster.member_list()
     explained = [member for member in stopped if cluster.layout.has_failed(member)]
     if stopped or not all(one.name for one in listed):
-        from raftkv.lab.cluster.diagnosis import Diagnosis  # imports much of the server
-
         diagnosis = Diagnosis(cluster.layout, listed)
         explained += diagnosis.causes
         yield from _absent_members(diagnosis, stopped)
@@ -154,8 +151,6 @@ def _fsync_seconds(directory: Path) -> float:
 
 
 def _lost_marker(layout: Layout) -> Finding:
-    from raftkv.lab.cluster import recovery  # imports much of the server
-
     problem = f"{layout.root} has the data of {names_of(layout.members)}, but no {MARKER}"
     if pids := [str(process.pid) for process in LocalCluster(layout).processes() if process.pid]:
         return Finding(
@@ -182,8 +177,6 @@ def _processes(cluster: LocalCluster, status: ClusterStatus) -> Iterator[Finding
 
 def _absent_members(diagnosis: Diagnosis, stopped: Sequence[MemberPlace]) -> Iterator[Finding]:
     """Report the members that are not running. Those that need the same cure share one finding."""
-    from raftkv.lab.cluster import recovery  # imports much of the server
-
     layout = diagnosis.layout
     problems_by_cure: dict[str, list[str]] = {}
     for member in stopped:

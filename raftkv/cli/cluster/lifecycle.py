@@ -8,7 +8,6 @@ import time
 from functools import partial
 from pathlib import Path
 
-from raftkv.cli.cluster.settings import describe_settings, remembered_flags, warn_of_variables
 from raftkv.cli.cluster.view import ClusterStatus, process_json
 from raftkv.cli.connection import (
     cluster_directory,
@@ -19,14 +18,17 @@ from raftkv.cli.connection import (
 )
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import format_duration, print_json, print_stderr, print_table
-from raftkv.cli.progress import StatusLine
 from raftkv.errors import ConfigError
-from raftkv.lab.cluster import Layout, LocalCluster, advice
+from raftkv.lab.cluster import Layout, LocalCluster
 from raftkv.lab.cluster.clients import Clients
-from raftkv.lab.cluster.creation import are_free
 from raftkv.lab.cluster.errors import NoCluster, command_hint
 from raftkv.lab.cluster.layout import DEFAULT_FOLDER, DEFAULT_PORTS, parse_ports
 from raftkv.platform import console
+lazy from raftkv.cli.cluster.settings import describe_settings, remembered_flags, warn_of_variables
+lazy from raftkv.cli.progress import StatusLine
+lazy from raftkv.lab.cluster import advice
+lazy from raftkv.lab.cluster.creation import are_free
+lazy from raftkv.lab.cores.loader import core_named
 
 WATCH_SECONDS = 1.0
 
@@ -191,8 +193,6 @@ def _core(text: str) -> str:
 
     Raises ConfigError if the core cannot be loaded.
     """
-    from raftkv.lab.cores.loader import core_named
-
     place, colon, name = text.rpartition(":")
     core = f"{Path(place).absolute()}{colon}{name}" if place.endswith(".py") else text
     core_named(core)

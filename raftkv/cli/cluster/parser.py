@@ -20,6 +20,7 @@ from raftkv.cli.args import (
     positive,
     subcommand,
 )
+lazy from raftkv.cli.admin.etcd_flags import ALL_FLAGS
 
 _CLUSTER = (DATA, JSON)
 _CLUSTER_WITH_LOGIN = (USER, PASSWORD, DATA, JSON)
@@ -103,8 +104,6 @@ def _add_serve_flag(parser: Any, *names: str, **options: Any) -> None:
 
 def _add_other_serve_flags(parser: Parser) -> None:
     """Add the flags of ``serve`` that the parser lacks, and keep them out of its help."""
-    from raftkv.cli.admin.etcd_flags import ALL_FLAGS
-
     own = {option for argument in parser.arguments() for option in argument.option_strings}
     # After a switch of ``restart``, the next word is a member's name. Only ``up`` has flags to reset.
     is_restart = any(not argument.option_strings for argument in parser.arguments())

@@ -5,7 +5,6 @@ import os
 import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from raftkv.cli.admin.flags import FLAGS
 from raftkv.cli.cluster.parser import serve_flags
@@ -16,9 +15,8 @@ from raftkv.lab.cluster import Layout, NoCluster
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.layout import load
 from raftkv.platform import console
-
-if TYPE_CHECKING:
-    from raftkv.server.config import Config
+lazy from raftkv.cli.admin.etcd_flags import config_fields
+lazy from raftkv.server.config import OWN, Config
 
 ONE_START_FLAGS = ("force-new-cluster", "initial-cluster-state", "initial-cluster")
 """The flags that only ``restart`` takes."""
@@ -86,8 +84,6 @@ def _checked(given: Mapping[str, str], remembered: Mapping[str, str]) -> dict[st
 
 
 def _for_members(name: str, text: str, config: Config) -> str:
-    from raftkv.server.config import OWN
-
     if name == "election-timeout":
         return str(config.election_timeout)  # ``Layout.election_seconds`` reads milliseconds
     if name in ("cors", "host-whitelist"):
@@ -101,9 +97,6 @@ def _for_members(name: str, text: str, config: Config) -> str:
 
 
 def _config(flags: Mapping[str, str]) -> Config:
-    from raftkv.cli.admin.etcd_flags import config_fields
-    from raftkv.server.config import Config  # slow to import, and rarely needed here
-
     given = {name: text for name, text in flags.items() if text}
     return Config.from_flags(config_fields(given, lambda text: print_stderr(f"raftkv: warning: {text}")))
 

@@ -26,6 +26,10 @@ from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
 from raftkv.lab.outputs import check_result_directory, make_result_directory
 from raftkv.platform import require_unix
+lazy from raftkv.classroom.grading.autograder import SALT_VARIABLE, Settings
+lazy from raftkv.classroom.grading.kit import NEXT_STEP, write_kit
+lazy from raftkv.classroom.project.stages import STAGES
+lazy from raftkv.cli.course.project import parse_stages
 
 FEEDBACK_DIRECTORY = "feedback"
 
@@ -134,11 +138,6 @@ def _write_stdout_as_utf8() -> None:
 
 
 def _write_kit(directory: Path, arguments: argparse.Namespace) -> int:
-    from raftkv.classroom.grading.autograder import SALT_VARIABLE, Settings  # only a kit needs these imports
-    from raftkv.classroom.grading.kit import NEXT_STEP, write_kit
-    from raftkv.classroom.project.stages import STAGES
-    from raftkv.cli.course.project import parse_stages
-
     if bool(arguments.exercise) == bool(arguments.project):
         raise ConfigError("--kit needs either --exercise or --project")
     if (arguments.build or arguments.stage) and not arguments.project:

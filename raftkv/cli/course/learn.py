@@ -2,31 +2,36 @@
 
 import argparse
 import os
-import subprocess
 import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
+lazy import subprocess
+lazy import webbrowser
 
-from raftkv.classroom.answer import load
-from raftkv.classroom.card import Card, parts_of, summary, text
-from raftkv.classroom.claims import CLAIMS, NO_BREAKPOINT, REASONS, WRITTEN, Claim, cite, claims_in
-from raftkv.classroom.core_rules import CoreRules
 from raftkv.classroom.exercise import Effort, Lesson, lessons
-from raftkv.classroom.isolate import verdict, verdict_and_warnings
-from raftkv.classroom.report import report
-from raftkv.classroom.script_check import all_passed, checks_of
 from raftkv.classroom.workspace import Workspace
 from raftkv.cli.course.parser import exercise_numbers
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_stderr, print_table, print_verdict
-from raftkv.cli.progress import StatusLine
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
-from raftkv.lab.invariants.rules import THESIS_SECTIONS
-from raftkv.lab.outputs import write_page
-from raftkv.platform import python
 from raftkv.platform.console import has_display, quote
+lazy from raftkv.classroom.answer import load
+lazy from raftkv.classroom.card import Card, parts_of, summary, text
+lazy from raftkv.classroom.claims import CLAIMS, NO_BREAKPOINT, REASONS, WRITTEN, Claim, cite, claims_in
+lazy from raftkv.classroom.core_rules import CoreRules
+lazy from raftkv.classroom.drawing import drawings
+lazy from raftkv.classroom.isolate import verdict, verdict_and_warnings
+lazy from raftkv.classroom.lecture import LECTURES, record_lecture
+lazy from raftkv.classroom.page import page
+lazy from raftkv.classroom.report import report
+lazy from raftkv.classroom.script_check import all_passed, checks_of
+lazy from raftkv.cli.progress import StatusLine
+lazy from raftkv.lab.invariants.rules import THESIS_SECTIONS
+lazy from raftkv.lab.outputs import write_page
+lazy from raftkv.platform import python
+lazy from raftkv.viewer import render
 
 POLL_SECONDS = 0.1
 """Interval at which ``--watch`` checks whether the file has changed."""
@@ -71,9 +76,9 @@ def _list(desk: Workspace) -> int:
     rows = [
         (
             number,
-            lesson.exercise.title,
-            lesson.exercise.seam,
-            f"{lesson.exercise.minutes} min",
+            lesson.outline.title,
+            lesson.outline.seam,
+            f"{lesson.outline.minutes} min",
             desk.state(lesson),
         )
         for number, lesson in lessons().items()
@@ -173,7 +178,7 @@ def _long_verdict(file: Path, lesson: Lesson, effort: Effort) -> tuple[Card | No
 
 def _success_lines(lesson: Lesson, file: Path, effort: Effort) -> Iterator[str]:
     """Yield the message for a correct answer, with suggestions for what to try next."""
-    yield f"RIGHT  exercise {lesson.number}, {lesson.exercise.title}"
+    yield f"RIGHT  exercise {lesson.number}, {lesson.outline.title}"
     if progress := all_passed(lesson, effort):
         yield summary(progress)
     yield f"compare with the reference solution: {command_hint(f'learn solution {lesson.number}')}"
@@ -194,21 +199,15 @@ def _failure(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> 
 
 
 def _show(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int:
-    from raftkv.classroom.drawing import drawings  # slow imports that only this subcommand needs
-    from raftkv.classroom.page import page
-
     card = _failure(desk, lesson, arguments)
     answer = load(desk.file(lesson).resolve()) if card.steps else card
     drawn = () if isinstance(answer, Card) else drawings(lesson, answer, card)
     file = desk.file(lesson).with_suffix(".html")
     source = desk.file(lesson).read_text(encoding="utf-8", errors="replace")
-    return _open_page(file, page(card, f"Exercise {lesson.number}, {lesson.exercise.title}", drawn, source))
+    return _open_page(file, page(card, f"Exercise {lesson.number}, {lesson.outline.title}", drawn, source))
 
 
 def _show_scenario(name: str) -> int:
-    from raftkv.classroom.lecture import LECTURES, record_lecture  # slow imports, as in _show
-    from raftkv.viewer import render
-
     if name not in LECTURES:
         raise ConfigError(f"there is no scenario {name}; available: {', '.join(LECTURES)}")
     return _open_page(Path(f"scenario-{name}.html"), render(record_lecture(LECTURES[name])))
@@ -216,8 +215,6 @@ def _show_scenario(name: str) -> int:
 
 def _open_page(file: Path, html: str) -> int:
     """Write a page, and open it in the browser if there is a display."""
-    import webbrowser  # a slow import
-
     write_page(file, html)
     url = file.resolve().as_uri()
     print(f"wrote {url}", flush=True)

@@ -32,6 +32,8 @@ from raftkv.client.keys import prefix_of
 from raftkv.errors import ConfigError, RaftKvError
 from raftkv.platform import console
 from raftkv.text.files import LineReader, TextError
+lazy from raftkv.lab.cluster.errors import command_hint
+lazy from raftkv.server import file_kinds
 
 FORMAT = "raftkv-export/1"
 
@@ -254,9 +256,6 @@ def import_keys(arguments: argparse.Namespace) -> int:
 
 def _advice_for_other_file(start: bytes, path: str) -> str:
     """Say what to do with a backup or an archive that begins with ``start``. Return "" for other files."""
-    from raftkv.lab.cluster.errors import command_hint  # only a failed import needs these
-    from raftkv.server import file_kinds
-
     name = "FILE" if path == "-" else path
     if advice := file_kinds.unpacking_advice(start, name):
         return advice

@@ -15,6 +15,7 @@ from raftkv.cli.output import print_result, print_stderr
 from raftkv.client import SyncClient
 from raftkv.client.keys import prefix_of, range_of
 from raftkv.errors import ConfigError
+lazy from raftkv.cli.stdin import CommandInput
 
 IS_SERIALIZABLE = {"l": False, "linearizable": False, "s": True, "serializable": True, "stale": True}
 """Maps each --consistency value to whether the read is serializable (local, possibly stale)."""
@@ -153,8 +154,6 @@ def range_fields(arguments: argparse.Namespace) -> dict[str, str]:
 def _value(text: str | None) -> bytes:
     if text is not None:
         return os.fsencode(text)
-    from raftkv.cli.stdin import CommandInput  # most puts have a VALUE
-
     if sys.stdin is None:  # stdin was closed at start-up
         raise ConfigError("a put needs a value: stdin is closed")
     if sys.stdin.isatty():

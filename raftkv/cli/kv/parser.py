@@ -4,6 +4,7 @@ from argparse import ArgumentParser
 from typing import Any
 
 from raftkv.cli.args import LazyHandler, client_subcommand, nested, parent, positive, whole_seconds
+lazy from raftkv.cli.lab.parser import history_check_parser
 
 SORT_ORDERS = ("ASCEND", "DESCEND")
 SORT_TARGETS = ("CREATE", "KEY", "MODIFY", "VALUE", "VERSION")
@@ -115,8 +116,6 @@ def _add_watch(subparsers: Any) -> None:
 
 
 def _add_history(subparsers: Any) -> None:
-    from raftkv.cli.lab.parser import history_check_parser
-
     text = "print every value that a key has had; `history check` checks recorded histories instead"
     parser = client_subcommand(subparsers, "history", text, LazyHandler("kv.history.history"))
     parser.add_argument("key", metavar="KEY", help="the key; for a key named check, write `history -- check`")

@@ -42,6 +42,16 @@ from raftkv.raft import Part
 from raftkv.text.files import decode
 from raftkv.viewer import Document, render
 from raftkv.viewer.text import failure_logs
+lazy from raftkv.cli.lab import mutants
+lazy from raftkv.lab.mutants.catalogue import mutant_named
+lazy from raftkv.lab.mutants.mutant import installed
+lazy from raftkv.lab.replay.file import read_records
+lazy from raftkv.lab.replay.recorder import replay
+lazy from raftkv.lab.sim.report.explain import explain, explain_schedule
+lazy from raftkv.lab.sim.report.script_timeline import record_schedule
+lazy from raftkv.lab.sim.report.timeline import record_timeline
+lazy from raftkv.lab.sim.search.dask_cluster import cluster_executor
+lazy from raftkv.lab.sim.search.shrink import Limits, NothingToShrink, Shrunk, script_of, shrink
 
 MAX_DETAIL_CHARS = 600
 """A failure's detail is truncated to this many characters."""
@@ -65,9 +75,6 @@ def run(action: str, arguments: argparse.Namespace) -> int:
     handlers = {"run": _run, "replay": _replay, "shrink": _shrink, "mutants": _mutants}
     with ExitStack() as stack:
         if getattr(arguments, "mutant", None):
-            from raftkv.lab.mutants.catalogue import mutant_named
-            from raftkv.lab.mutants.mutant import installed
-
             stack.enter_context(installed(mutant_named(arguments.mutant)))
         if getattr(arguments, "core", None) and not getattr(arguments, "dask", None):  # Dask draws too
             core_named(arguments.core)  # what its file draws or seeds on import is not part of a run
@@ -82,8 +89,6 @@ def _warn_of_global_random(state_before: object) -> None:
 
 
 def _mutants(arguments: argparse.Namespace) -> int:
-    from raftkv.cli.lab import mutants
-
     shrink = parse_seconds(arguments.shrink, "--shrink", allow_zero=True)
     return mutants.run(arguments, parse_seconds(arguments.time), shrink)
 
@@ -170,8 +175,6 @@ def _executor(
         print_stderr(text)
 
     if arguments.dask:
-        from raftkv.lab.sim.search.dask_cluster import cluster_executor
-
         return resources.enter_context(cluster_executor(arguments.dask, warn))
     jobs = min(arguments.jobs, whole or arguments.jobs)
     return resources.enter_context(local_executor(jobs)), jobs
@@ -256,8 +259,6 @@ def _shows_logs(result: Result, arguments: argparse.Namespace) -> bool:
 
 def _replay_schedule(arguments: argparse.Namespace, job: Job) -> tuple[Result, Document | None]:
     """Replay a seed of the core tier, or a schedule file. Also return its timeline, if one is needed."""
-    from raftkv.lab.sim.report.script_timeline import record_schedule
-
     result, commands = _run_schedule(arguments.target, job)
     if arguments.html is None and not _shows_logs(result, arguments):
         return result, None
@@ -266,8 +267,6 @@ def _replay_schedule(arguments: argparse.Namespace, job: Job) -> tuple[Result, D
 
 def _replay_scenario(arguments: argparse.Namespace, job: Job) -> tuple[Result, Document | None]:
     """Replay any other seed or script. Also return its timeline, if one is needed."""
-    from raftkv.lab.sim.report.timeline import record_timeline
-
     scenario, make = _scenario(arguments.target, job), core_named(job.core)
     if arguments.html is not None:
         return record_timeline(scenario, make)
@@ -287,9 +286,6 @@ def _run_details(result: Result) -> dict[str, Any]:
 
 def _replay_record(arguments: argparse.Namespace) -> int:
     """Replay a member's recorded core calls on a new core, and check that the results are identical."""
-    from raftkv.lab.replay.file import read_records
-    from raftkv.lab.replay.recorder import replay
-
     if arguments.html is not None:
         raise ConfigError("--html needs a seed or a script; a record covers only one member")
     rest: list[int] = []
@@ -316,8 +312,6 @@ def _replay_record(arguments: argparse.Namespace) -> int:
 
 
 def _shrink(arguments: argparse.Namespace) -> int:
-    from raftkv.lab.sim.search.shrink import Limits, NothingToShrink, Shrunk, script_of, shrink
-
     check_output("-o", arguments.output, [arguments.target], suffixes=[".py"])
     job = _job(arguments)
     _missing_origin(arguments.target, job)
@@ -493,8 +487,6 @@ def print_failure(result: Result, target: str, job: Job) -> None:
 
 def _report(result: Result, failed: Scenario | Sequence[str] | None, job: Job) -> str:
     """Return the report on a failed scenario or schedule: a plain sentence, the check, and the cause."""
-    from raftkv.lab.sim.report.explain import explain, explain_schedule
-
     when = f"step {result.step} of a core-only schedule" if result.step else f"{result.failed_at:.3f} s"
     lines = [headline(result.check, result.facts), f"check: {result.check}, at {when}"]
     lines.append(one_line(result.detail)[:MAX_DETAIL_CHARS])

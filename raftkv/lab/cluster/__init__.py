@@ -14,26 +14,21 @@ one directory, where later commands find it::
 A pid from a file is signalled only after checking that it still belongs to the process that was started.
 """
 
-from typing import TYPE_CHECKING
-
-from raftkv.lazy import importing
-
-if TYPE_CHECKING:
-    from raftkv.lab.cluster.cluster import LocalCluster, MemberProcess
-    from raftkv.lab.cluster.errors import (
-        ClusterRunning,
-        LocalError,
-        MemberDied,
-        NoCluster,
-        NotHealthy,
-        NotOurs,
-        PortsInUse,
-        UnknownMember,
-        WrongArguments,
-    )
-    from raftkv.lab.cluster.layout import DEFAULT_FOLDER, Layout, MemberPlace, default_root
-    from raftkv.lab.cluster.ports import free_ports
-    from raftkv.lab.cluster.status import ClusterView, MemberView
+lazy from raftkv.lab.cluster.cluster import LocalCluster, MemberProcess
+lazy from raftkv.lab.cluster.errors import (
+    ClusterRunning,
+    LocalError,
+    MemberDied,
+    NoCluster,
+    NotHealthy,
+    NotOurs,
+    PortsInUse,
+    UnknownMember,
+    WrongArguments,
+)
+lazy from raftkv.lab.cluster.layout import DEFAULT_FOLDER, Layout, MemberPlace, default_root
+lazy from raftkv.lab.cluster.ports import free_ports
+lazy from raftkv.lab.cluster.status import ClusterView, MemberView
 
 __all__ = [
     "DEFAULT_FOLDER",
@@ -55,19 +50,3 @@ __all__ = [
     "default_root",
     "free_ports",
 ]
-
-__getattr__ = importing(
-    __name__,
-    dict.fromkeys(__all__, "errors")
-    | {
-        "LocalCluster": "cluster",
-        "MemberProcess": "cluster",
-        "ClusterView": "status",
-        "MemberView": "status",
-        "DEFAULT_FOLDER": "layout",
-        "Layout": "layout",
-        "MemberPlace": "layout",
-        "default_root": "layout",
-        "free_ports": "ports",
-    },
-)

@@ -4,12 +4,12 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from raftkv.client import OutcomeUnknown
 from raftkv.errors import NoLeader, RaftKvError
-from raftkv.lab.cluster import advice, creation, launcher, processes, removal
 from raftkv.lab.cluster import layout as layouts
+from raftkv.lab.cluster import processes
 from raftkv.lab.cluster.clients import Clients
 from raftkv.lab.cluster.errors import (
     ClusterRunning,
@@ -23,13 +23,8 @@ from raftkv.lab.cluster.errors import (
     WrongArguments,
     command_hint,
 )
-from raftkv.lab.cluster.fault_client import ClusterFaults
 from raftkv.lab.cluster.kube import ApiServer
 from raftkv.lab.cluster.layout import API_SERVER, Layout, MemberPlace, names_of
-from raftkv.lab.cluster.lock import exclusive
-from raftkv.lab.cluster.membership import Membership
-from raftkv.lab.cluster.ports import free_ports, turn_to_start
-from raftkv.lab.cluster.serving import is_data_in_use, serving_pid
 from raftkv.lab.cluster.status import (
     NOT_RUNNING,
     PAUSED,
@@ -42,13 +37,18 @@ from raftkv.lab.cluster.status import (
     fetch_member_status,
     not_listening,
 )
-from raftkv.lab.faults.spec import TOKEN_VARIABLE
 from raftkv.platform.processes import Process, start, wait_until
-from raftkv.platform.signals import uninterrupted
 from raftkv.text.switches import parse_switch
-
-if TYPE_CHECKING:
-    from raftkv.lab.cluster.diagnosis import Diagnosis
+lazy from raftkv.lab.cluster import advice, creation, launcher, recovery, removal
+lazy from raftkv.lab.cluster.diagnosis import Diagnosis
+lazy from raftkv.lab.cluster.fault_client import ClusterFaults
+lazy from raftkv.lab.cluster.lock import exclusive
+lazy from raftkv.lab.cluster.membership import Membership
+lazy from raftkv.lab.cluster.moving import describe_old_files, move, settle_move
+lazy from raftkv.lab.cluster.ports import free_ports, turn_to_start
+lazy from raftkv.lab.cluster.serving import is_data_in_use, serving_pid
+lazy from raftkv.lab.faults.spec import TOKEN_VARIABLE
+lazy from raftkv.platform.signals import uninterrupted
 
 STOP_SECONDS = 5.0
 START_SECONDS = 30.0
@@ -669,14 +669,10 @@ class LocalCluster:
             )
 
     def _diagnose(self) -> Diagnosis:
-        from raftkv.lab.cluster.diagnosis import Diagnosis  # imports much of the server
-
         return Diagnosis(self.layout, self.member_list())
 
     def _failure(self, members: Sequence[MemberPlace], *, had_flags: bool = False) -> LocalError:
         """Return the error for members that did not start, with each one's cause and the advice."""
-        from raftkv.lab.cluster import recovery  # imports much of the server
-
         if had_flags:
             return MemberDied(recovery.explain_start_with_flags(self._diagnose(), members[0]))
         kind = DataLost if any(map(self.layout.has_lost_data, members)) else MemberDied
@@ -708,8 +704,6 @@ class LocalCluster:
             )
             old_files = ""
             if any(map(layout.has_data, layout.members)):
-                from raftkv.lab.cluster.moving import describe_old_files, move  # imports the whole server
-
                 creation.check_can_move(moved)
                 with uninterrupted():
                     move(moved)
@@ -722,8 +716,6 @@ class LocalCluster:
     def _settle_move(self) -> None:
         """Finish or undo a move to other ports that was interrupted. The caller holds the cluster's lock."""
         if self.layout.unsettled_moves():
-            from raftkv.lab.cluster.moving import settle_move  # imports the whole server
-
             self.layout = layouts.load(self.layout.root)
             settle_move(self.layout)
 

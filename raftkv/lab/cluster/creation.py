@@ -11,6 +11,9 @@ from raftkv.lab.cluster.layout import Layout, MemberPlace
 from raftkv.lab.cluster.lock import exclusive
 from raftkv.lab.cluster.ports import is_free
 from raftkv.platform.signals import uninterrupted
+lazy from raftkv.lab.cluster.restoring import LoadedBackup
+lazy from raftkv.lab.cores.loader import core_named
+lazy from raftkv.raft import Part
 
 # ---------------------------------------------------------------- a new cluster
 
@@ -37,8 +40,6 @@ def create_from_backup(layout: Layout, path: Path, say: Callable[[str], None]) -
 
     The marker is written last, so that not even a killed command leaves a cluster that would start empty.
     """
-    from raftkv.lab.cluster.restoring import LoadedBackup  # imports the whole server
-
     if lacks_snapshots(layout):
         raise WrongArguments(
             "--restore: a restored member starts from a snapshot, and this core does not list Part.SNAPSHOTS "
@@ -64,7 +65,7 @@ def create_from_backup(layout: Layout, path: Path, say: Callable[[str], None]) -
 def _make_directory(layout: Layout, backup: Path | None = None) -> None:
     check_ports(layout.members, lambda: advice.for_ports_of_new_cluster(layout, backup))
     if layout.tls:
-        from raftkv.lab.cluster import certs  # noqa: F401 - fails early if cryptography is missing
+        from raftkv.lab.cluster import certs  # noqa: F401, PLC0415 - fails early if cryptography is missing
     if layout.temporary:
         layouts.link_to(layout.root, Path(layout.temporary))
     layouts.make_directory(layout)
@@ -99,9 +100,6 @@ def lacks_snapshots(layout: Layout) -> bool:
     """Return whether a member runs a core without snapshots. Raises ConfigError if that cannot be loaded."""
     if not any(map(layout.core_of, layout.members)):
         return False
-    from raftkv.lab.cores.loader import core_named  # slow to import
-    from raftkv.raft import Part
-
     return Part.SNAPSHOTS not in getattr(core_named(layout.core), "parts", Part)
 
 
@@ -149,8 +147,6 @@ def refusal_to_replace(layout: Layout, backup: Path, *, has_options: bool = Fals
     Unless the command ``has_options`` of its own, the advice gives the new cluster those of the old one.
     Raises for an unusable backup, because nobody should be advised to delete a cluster for that.
     """
-    from raftkv.lab.cluster.restoring import LoadedBackup  # imports the whole server
-
     LoadedBackup(backup)
     lines = [f"--restore makes a new cluster, and there is one in {layout.root}; nothing was changed"]
     if has_options and not advice.is_inside(backup, layout):

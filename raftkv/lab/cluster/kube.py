@@ -14,15 +14,15 @@ import base64
 import http.client
 import json
 import os
-import secrets
-import shutil
 import ssl
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from pathlib import Path
 from typing import NamedTuple
+lazy import secrets
+lazy import shutil
 
-from raftkv.lab.cluster import launcher, processes
+from raftkv.lab.cluster import processes
 from raftkv.lab.cluster.errors import (
     LocalError,
     NotHealthy,
@@ -32,10 +32,11 @@ from raftkv.lab.cluster.errors import (
     command_hint,
 )
 from raftkv.lab.cluster.layout import API_SERVER, CERTIFICATE_DAYS, HOST, RENEW_WITHIN_DAYS, Layout
-from raftkv.lab.cluster.ports import is_free, owner
 from raftkv.platform import files
 from raftkv.platform.processes import ProcessTree, start, wait_until
-from raftkv.platform.signals import uninterrupted
+lazy from raftkv.lab.cluster import certs, launcher
+lazy from raftkv.lab.cluster.ports import is_free, owner
+lazy from raftkv.platform.signals import uninterrupted
 
 DEFAULT_PORT = 6443
 START_SECONDS = 120.0
@@ -113,7 +114,7 @@ class ApiServer:
                 )
             return last
         _program()  # fails early if it is not installed
-        from raftkv.lab.cluster import certs  # noqa: F401 - fails early if cryptography is missing
+        from raftkv.lab.cluster import certs  # noqa: F401, PLC0415 - fails early if cryptography is missing
 
         if os.path.lexists(self.directory) and not self._is_ours():
             raise NotOurs(f"raftkv did not create {self.directory} and needs that path; move it away")
@@ -128,8 +129,6 @@ class ApiServer:
 
     def start(self, layout: Layout, settings: Settings) -> None:
         """Write the API server's files and start it, without waiting for it."""
-        from raftkv.lab.cluster import certs
-
         with uninterrupted():
             self.directory.mkdir(mode=0o700, exist_ok=True)
             files.write_atomically(self._settings, json.dumps(settings._asdict()).encode())

@@ -7,10 +7,13 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
+lazy import secrets
+lazy import tempfile
 
 from raftkv.lab.cluster.errors import NoCluster, NotOurs, UnknownMember, WrongArguments, command_hint
 from raftkv.platform import files, require_unix
 from raftkv.tls.trust import Tls
+lazy from raftkv.lab.cluster import certs
 
 DEFAULT_FOLDER = ".raftkv"
 MARKER = "raftkv-cluster.json"
@@ -306,8 +309,6 @@ def names_of(members: Sequence[MemberPlace]) -> str:
 
 
 def _random_hex(size: int) -> str:
-    import secrets  # imported late: every client command imports this module
-
     return secrets.token_hex(size)
 
 
@@ -335,8 +336,6 @@ def make_certificates(layout: Layout) -> None:
     Raises ``ConfigError`` if the package ``cryptography`` is not installed, or if the members lack a
     valid certificate and its CA's key is away.
     """
-    from raftkv.lab.cluster import certs
-
     certs.make(
         layout.certs,
         hosts=[],
@@ -359,8 +358,6 @@ def is_temporary(folder: Path) -> bool:
 
 
 def _system_temporary_directory() -> Path:
-    import tempfile  # imported late: every client command imports this module
-
     return Path(tempfile.gettempdir()).resolve()
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 from raftkv.lab.cluster.errors import NotOurs
 from raftkv.lab.cluster.layout import MARKER, Layout, MemberPlace, remove_gitignore
 from raftkv.platform.files import DESKTOP_FILES
+lazy from raftkv.lab.cluster import certs
 
 
 def remove_member(layout: Layout, member: MemberPlace) -> None:
@@ -27,8 +28,6 @@ def remove_cluster(layout: Layout) -> None:
     for directory in filter(Path.is_symlink, map(layout.folder, layout.members)):
         raise NotOurs(f"{directory} is a symbolic link that raftkv did not create; nothing was removed")
     if layout.tls and not layout.certs.is_symlink():
-        from raftkv.lab.cluster import certs  # needs cryptography
-
         certs.remove(layout.certs)
         remove_if_empty(layout.certs)
     for member in layout.members:

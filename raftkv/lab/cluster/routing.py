@@ -17,6 +17,7 @@ from raftkv.lab.cluster.layout import DEFAULT_ELECTION_SECONDS, Layout, MemberPl
 from raftkv.lab.cluster.serving import serving_pid
 from raftkv.platform import signals
 from raftkv.platform.clock import now
+lazy from raftkv.lab.cluster.quorum import leader_of_majority, survey
 
 HEALTH_PATH = "/health?exclude=NOSPACE&exclude=CORRUPT"
 """A member with an alarm counts as healthy here, because it serves the requests that clear the alarm."""
@@ -65,8 +66,6 @@ def _wait_for_leader(layout: Layout, search: _Search, note: Callable[[str], None
     A leader that no known fault separates from a majority is taken without its probe's answer. Over slow
     links, that answer would cost the request its time.
     """
-    from raftkv.lab.cluster.quorum import leader_of_majority, survey  # slow to import
-
     quorum = survey(layout)
     while quorum.is_possible and not search.found:
         if leader := leader_of_majority(layout, quorum):

@@ -15,6 +15,8 @@ from raftkv.client import SyncClient
 from raftkv.errors import RaftKvError
 from raftkv.lab.cluster.layout import Layout, MemberPlace
 from raftkv.platform import files, may_be_own_process
+lazy from raftkv.lab.cluster.ports import is_listening
+lazy from raftkv.platform.processes import port_holder
 
 _ANSWER_SECONDS = 2.0
 """Seconds after which a server that is asked for its command line counts as another program."""
@@ -62,8 +64,6 @@ def _is_served_by(layout: Layout, member: MemberPlace, pid: int, lock: Path) -> 
     command = _recorded_command(layout, member, pid)
     if may_be_own_process(pid):
         return is_locked(lock) and (member.client_url in command or _listens(pid, member.client_port))
-    from raftkv.lab.cluster.ports import is_listening
-
     # The process has ended, or runs in another container or on another host that shares the directory.
     return is_listening(member.client_port) and is_locked(lock) and _reports_token(layout, member)
 
@@ -91,8 +91,6 @@ _listeners: set[tuple[int, int]] = set()
 
 
 def _listens(pid: int, port: int) -> bool:
-    from raftkv.platform.processes import port_holder
-
     if (pid, port) not in _listeners and port_holder(port, [pid]) == pid:
         _listeners.add((pid, port))
     return (pid, port) in _listeners

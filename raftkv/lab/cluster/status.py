@@ -3,19 +3,19 @@
 import json
 import re
 import socket
-from collections.abc import Iterable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from http import HTTPStatus
+from threading import Thread
 from typing import Any, NamedTuple
 
 from raftkv.client import Refused, SyncClient, WrongAnswer
 from raftkv.errors import RaftKvError
 from raftkv.lab.cluster.clients import Clients
 from raftkv.lab.cluster.errors import LocalError
-from raftkv.lab.cluster.fault_client import ClusterFaults
 from raftkv.lab.cluster.fault_text import describe_faults
 from raftkv.lab.cluster.layout import HOST, Layout, MemberPlace
+lazy from raftkv.lab.cluster.fault_client import ClusterFaults
 
 STATUS_PATH = "/raftkv/v1/status"
 
@@ -115,8 +115,28 @@ def fetch_cluster_status(
             return _no_status(member, silent[member.name])
         return fetch_member_status(member, timeout, with_health=with_health)
 
-    with ThreadPoolExecutor(max_workers=len(members)) as pool:
-        return ClusterView(tuple(pool.map(fetch, members)))
+    return ClusterView(tuple(_in_threads(fetch, members)))
+
+
+def _in_threads[T, R](call: Callable[[T], R], items: Sequence[T]) -> list[R]:
+    """Map concurrently. Importing ``concurrent.futures`` would add a tenth to the time of ``status``."""
+    results: dict[int, R] = {}
+    errors: list[Exception] = []
+
+    def run(index: int) -> None:
+        try:
+            results[index] = call(items[index])
+        except Exception as error:  # noqa: BLE001 - the caller's thread raises it
+            errors.append(error)
+
+    threads = [Thread(target=run, args=[index]) for index in range(len(items))]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    if errors:
+        raise errors[0]
+    return [results[index] for index in range(len(items))]
 
 
 def not_listening(members: Iterable[MemberPlace]) -> str:
@@ -291,11 +311,10 @@ def fetch_details(
     claim about another member is trusted.
     """
     reachable = [member for member in layout.members if member.name not in unreachable]
-    with ThreadPoolExecutor(max(1, len(reachable))) as pool:
-        found = pool.map(_fetch_raftkv_status, [clients.of([member], timeout) for member in reachable])
-        statuses = {
-            member.name: status for member, status in zip(reachable, found, strict=True) if status is not None
-        }
+    found = _in_threads(_fetch_raftkv_status, [clients.of([member], timeout) for member in reachable])
+    statuses = {
+        member.name: status for member, status in zip(reachable, found, strict=True) if status is not None
+    }
     members = {member.name: _member_details(statuses.get(member.name), statuses) for member in layout.members}
     return ClusterDetails(members, tuple(describe_faults(fetch_faults(layout, unreachable))))
 

@@ -36,6 +36,7 @@ from raftkv.lab.cluster import launcher
 from raftkv.lab.cluster.errors import LocalError
 from raftkv.platform import processes, python, signals
 from raftkv.platform.processes import Process, ProcessTree
+lazy from raftkv.lab.cluster.cluster import LocalCluster
 
 CLUSTER = "cluster"
 """The subdirectory in which the watchdog looks for a local cluster to stop."""
@@ -176,8 +177,6 @@ def _clean_up(started: Sequence[Process], directory: Path) -> None:
     for tree in killed:
         tree.wait_gone(EXIT_SECONDS)
     if (directory / CLUSTER).exists():
-        from raftkv.lab.cluster.cluster import LocalCluster  # slow to import, and chaos runs do not need it
-
         with suppress(LocalError):  # the owner may not have finished creating it
             LocalCluster.open(directory / CLUSTER).down()
     shutil.rmtree(directory, ignore_errors=True)

@@ -13,9 +13,9 @@ from tests.cli.command import Here, follow, must
 def usual(json_member, monkeypatch):
     """Someone else's server on the usual port. This user runs no cluster."""
     member = json_member({"deleted": "1"})
-    for module in ("layout", "advice"):
+    for module in ("cli.connection", "lab.cluster.advice"):
         ports = (int(member.url.rpartition(":")[2]),)
-        monkeypatch.setattr(f"raftkv.lab.cluster.{module}.DEFAULT_PORTS", ports)
+        monkeypatch.setattr(f"raftkv.{module}.DEFAULT_PORTS", ports)
     monkeypatch.setattr("raftkv.lab.cluster.advice.running_clusters", dict)
     return member
 

@@ -241,7 +241,7 @@ def test_leader_names_a_member_and_log_tells_changes_of_membership_apart(steady)
 
 @pytest.mark.e2e
 def test_advice_is_about_the_member_that_led_when_the_command_began(cluster, monkeypatch):
-    monkeypatch.setattr("raftkv.cli.names.current_leader", Mock(side_effect=["n3", "n1"]))
+    monkeypatch.setattr("raftkv.cli.connection.current_leader", Mock(side_effect=["n3", "n1"]))
     must(cluster, "kill", "n3")
     assert "n3 is not running" in cluster("get", "k", "--endpoints", "leader", *IMPATIENT).stderr
 

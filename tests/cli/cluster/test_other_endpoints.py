@@ -68,9 +68,9 @@ def test_own_addresses_are_accepted(here, url):
 
 
 def test_address_without_a_port_means_the_default_client_port(here, monkeypatch):
-    must(here, "ps")  # a module that is first imported after the patch would keep its value
     # The user's cluster may be on the real default ports. Only the first of these is this cluster's.
-    monkeypatch.setattr(layout, "DEFAULT_PORTS", (layout.load(here.root).members[0].client_port, 1))
+    ports = (layout.load(here.root).members[0].client_port, 1)
+    monkeypatch.setattr("raftkv.cli.connection.DEFAULT_PORTS", ports)
     assert "n2" in must(here, "--endpoints", "localhost", "ps")
 
 

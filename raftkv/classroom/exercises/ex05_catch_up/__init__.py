@@ -70,11 +70,4 @@ CHECK = CoreRules(
     kinds=STABLE_LEADERS,
 )
 
-EXERCISE = Exercise(
-    "nextIndex and matchIndex",
-    seam="two methods of the core",
-    minutes=60,
-    check=CHECK,
-    claims=CHECK.claims,
-    debug=CHECK.debug,
-)
+EXERCISE = Exercise(check=CHECK, claims=CHECK.claims, debug=CHECK.debug)

@@ -32,11 +32,4 @@ TAKING = CoreRules(
 
 CHECK = Parts(SAVING, TAKING)
 
-EXERCISE = Exercise(
-    "Snapshots",
-    seam="a crash-safe save, two methods of the core",
-    minutes=90,
-    check=CHECK,
-    claims=CHECK.claims,
-    debug=CHECK.debug,
-)
+EXERCISE = Exercise(check=CHECK, claims=CHECK.claims, debug=CHECK.debug)

@@ -58,11 +58,4 @@ CHECK = CoreRules(
     kinds=schedules.BRISK + schedules.weighted({schedules.change: 16, schedules.start: 6}),
 )
 
-EXERCISE = Exercise(
-    "Membership changes",
-    seam="three methods of the core",
-    minutes=90,
-    check=CHECK,
-    claims=CHECK.claims,
-    debug=CHECK.debug,
-)
+EXERCISE = Exercise(check=CHECK, claims=CHECK.claims, debug=CHECK.debug)

@@ -60,11 +60,4 @@ CHECK = CoreRules(
     seeds=80,
 )
 
-EXERCISE = Exercise(
-    "PreVote, CheckQuorum and transfer",
-    seam="three methods of the core",
-    minutes=60,
-    check=CHECK,
-    claims=CHECK.claims,
-    debug=CHECK.debug,
-)
+EXERCISE = Exercise(check=CHECK, claims=CHECK.claims, debug=CHECK.debug)

@@ -62,11 +62,5 @@ def _withheld() -> dict[str, list[str]]:
 
 
 EXERCISE = Exercise(
-    "Invariants and scenarios",
-    seam="invariants and test scenarios",
-    minutes=120,
-    check=check,
-    claims=(NO_FALSE_ALARM, READABLE, *DETECTS.values()),
-    examine=examine,
-    withheld=_withheld(),
+    check=check, claims=(NO_FALSE_ALARM, READABLE, *DETECTS.values()), examine=examine, withheld=_withheld()
 )

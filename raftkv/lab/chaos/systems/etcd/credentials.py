@@ -25,6 +25,7 @@ from raftkv.schema.auth import (
     AuthUserGrantRoleResponse,
 )
 from raftkv.tls.trust import Tls
+lazy from raftkv.lab.cluster import certs
 
 ROOT = "root"
 CERTIFICATE_DAYS = 7
@@ -58,8 +59,6 @@ class Security(NamedTuple):
         """Generate the certificates, in ``directory``, and the password that these options need."""
         tls = None
         if self.tls:
-            from raftkv.lab.cluster import certs
-
             certs.make(directory, hosts=[], clients=[], days=CERTIFICATE_DAYS)
             tls = _RunTls(cacert=str(directory / "ca.pem"))
         return Credentials(tls, (ROOT, secrets.token_hex(8)) if self.auth else None)
