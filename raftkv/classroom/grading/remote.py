@@ -231,7 +231,7 @@ class StatusEncoder:
         fields[LOG_FIELD] = None  # it is sent as ``log_change``
         fields[PEERS_FIELD] = dict(status.peers)  # a copy, to compare with the next one
         fields[PEERS_FIELD + 1 :] = [(0, 0)]  # a constant election timer, which no check reads
-        different = tuple(compress(enumerate(fields), map(ne, fields, self._status)))
+        different = tuple(compress(enumerate(fields), map(ne, fields, self._status, strict=False)))
         self._status = fields
         return different, log_change
 

@@ -121,5 +121,5 @@ def _read(operation: Operation, model: str) -> Iterator[Any]:
 def _with_nulls(value: Any, template: Any) -> Any:
     """Return a value with null wherever the template has null."""
     if isinstance(value, tuple) and isinstance(template, tuple) and len(value) == len(template):
-        return tuple(map(_with_nulls, value, template))
+        return tuple(map(_with_nulls, value, template, strict=True))
     return None if template is None else value
