@@ -136,9 +136,9 @@ class Parser(argparse.ArgumentParser):
             action for action in self._actions if action.nargs != argparse.PARSER and action.dest != "help"
         ]
 
-    def format_help(self) -> str:
+    def format_help(self, formatter: argparse.HelpFormatter | None = None) -> str:
         """Return the overview if there is one, or else argparse's help."""
-        return self._overview or super().format_help()
+        return self._overview or super().format_help(formatter)
 
     def reject_subcommand(self, name: str) -> NoReturn:
         """Report an unknown subcommand as a usage error, and suggest the closest known one."""

@@ -23,7 +23,10 @@ PYODIDE_FILES = (
 DECODER_LIBRARIES = ("beautifulsoup4", "soupsieve", "typing_extensions")
 """What ``raftkv.text.files.decode`` needs. The page fetches them only for an upload."""
 
-NOT_IN_THE_BROWSER = ("cli/", "classroom/site/page/", "classroom/site/chapters/", "lab/chaos/", "testing/")
+NOT_IN_THE_BROWSER = (
+    *("cli/", "classroom/site/page/", "classroom/site/chapters/", "lab/chaos/", "testing/"),
+    *(f"classroom/site/{name}.py" for name in ("builder", "bytecode", "packages", "runtime")),
+)
 """The parts of the package that no check imports."""
 
 LOADED_LATER = ("classroom/site/programs/",)
