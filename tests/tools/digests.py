@@ -1,17 +1,12 @@
-"""Prints the digests of a range of seeds, or compares them between processes and Python versions.
+"""Prints the digests of a range of seeds, to compare runs between processes or commits.
 
-``python -m tests.tools.digests 0..1000`` prints one line per seed. With ``--with PYTHON`` (repeatable; that
-interpreter needs the dependencies) it runs the seeds under each interpreter with a different hash seed, lists
-every seed that differs, and exits with 1 if any does. ``--installed`` compares with a second process of this
-Python and with every other installed version, and installs their dependencies itself.
+``python -m tests.tools.digests 0..1000`` prints one line per seed.
 """
 
 import argparse
 import os
-import shutil
 import subprocess
 import sys
-import tempfile
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -22,7 +17,6 @@ from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import Heal, Scenario
 from raftkv.lab.sim.search.campaign import Job, run_seed
 from raftkv.lab.sim.search.tiers import Tier
-from tests.lab.sim.pythons import Python, installed_pythons, this_python, versions
 
 ROOT = Path(__file__).parents[2]
 
@@ -30,7 +24,7 @@ START = (
     f"import runpy, sys; sys.path.append({str(ROOT)!r}); "
     "runpy.run_module('tests.tools.digests', run_name='__main__')"
 )
-"""Runs this module in a Python that has not installed raftkv. A user's files in the checkout come last."""
+"""Runs this module in a subprocess. A user's files in the checkout come last."""
 
 
 SHORT_SECONDS = 4.0
@@ -57,10 +51,10 @@ def digest_of(seed: int, *, short: bool = True) -> str:
     return f"{seed} {result.digest} {result.check or 'passed'}"
 
 
-def digests_elsewhere(python: Python, seeds: range, hash_seed: int, *, short: bool = True) -> list[str]:
+def digests_elsewhere(seeds: range, hash_seed: int, *, short: bool = True) -> list[str]:
     """Run the seeds in a subprocess and return its lines."""
-    command = [python.executable, "-P", "-c", START, f"{seeds.start}..{seeds.stop}"]
-    environment = {**python.environment(), "PYTHONHASHSEED": str(hash_seed)}
+    command = [sys.executable, "-P", "-c", START, f"{seeds.start}..{seeds.stop}"]
+    environment = {**os.environ, "PYTHONHASHSEED": str(hash_seed)}
     done = subprocess.run(
         [*command, *(["--short"] * short)],
         env=environment,
@@ -69,22 +63,16 @@ def digests_elsewhere(python: Python, seeds: range, hash_seed: int, *, short: bo
         check=False,
     )
     if done.returncode != 0:
-        raise RuntimeError(f"Python {python.version} ({python.executable}) failed:\n{done.stderr[-3000:]}")
+        raise RuntimeError(f"the subprocess failed:\n{done.stderr[-3000:]}")
     return done.stdout.splitlines()
 
 
-def compare(seeds: range, pythons: Sequence[Python], *, short: bool = True) -> list[str]:
-    """Return the differences from the first interpreter. Each process gets its own hash seed."""
-    with ThreadPoolExecutor(os.cpu_count()) as workers:
-        run = partial(digests_elsewhere, short=short)
-        numbers = range(1, len(pythons) + 1)
-        first, *others = workers.map(run, pythons, [seeds] * len(pythons), numbers)
+def compare(seeds: range, *, short: bool = True) -> list[str]:
+    """Return the differences between two processes, each with its own hash seed."""
+    with ThreadPoolExecutor(2) as workers:
+        first, second = workers.map(partial(digests_elsewhere, seeds, short=short), (1, 2))
     assert len(first) == len(seeds), f"{len(first)} lines for {len(seeds)} seeds"
-    return [
-        f"Python {python.version}: {one}"
-        for python, lines in zip(pythons[1:], others, strict=True)
-        for one in differences(first, lines)
-    ]
+    return differences(first, second)
 
 
 def differences(some: Sequence[str], others: Sequence[str]) -> list[str]:
@@ -98,24 +86,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("seeds", help="A..B, without B")
     parser.add_argument("--short", action="store_true", help=f"heal after {SHORT_SECONDS} s")
-    parser.add_argument("--with", action="append", dest="pythons", metavar="PYTHON", default=[])
-    parser.add_argument("--installed", action="store_true", help="compare with every installed Python")
     options = parser.parse_args(arguments)
     begin, end = map(int, options.seeds.split(".."))
-    seeds = range(begin, end)
-    if not options.pythons and not options.installed:
-        for seed in seeds:
-            sys.stdout.write(digest_of(seed, short=options.short) + "\n")
-            sys.stdout.flush()
-        return 0
-    with tempfile.TemporaryDirectory() as directory:
-        pythons = [Python(name, shutil.which(name) or name) for name in options.pythons]
-        if options.installed:
-            pythons += [this_python(), *installed_pythons(Path(directory))]
-        found = compare(seeds, [this_python(), *pythons], short=options.short)
-    summary = f"{len(seeds)} seeds, compared with {versions(pythons)}: {len(found)} differ\n"
-    sys.stdout.write("".join(line + "\n" for line in found) + summary)
-    return 1 if found else 0
+    for seed in range(begin, end):
+        sys.stdout.write(digest_of(seed, short=options.short) + "\n")
+        sys.stdout.flush()
+    return 0
 
 
 if __name__ == "__main__":
