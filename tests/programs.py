@@ -14,10 +14,8 @@ PACKAGES = {
     "firefox-esr": ("firefox-esr", "firefox"),
     "git": ("git",),
     "haproxy": ("haproxy", "/usr/sbin/haproxy"),
-    "npm": ("npm",),
     "postgresql": ("pg_ctlcluster", "initdb"),
     "prometheus": ("prometheus",),
-    "python3.14": ("python3.14",),  # for a library that has no wheel for 3.15
     "redis-server": ("redis-server", "valkey-server"),
     "wine": ("wine",),
     "wine64-preloader": ("/usr/lib/wine/wine64-preloader", "wine64-preloader", "wine-preloader"),
@@ -26,6 +24,9 @@ PACKAGES = {
 
 CONDA_PACKAGES = {"kubernetes-client": "kubectl", "kubernetes-server": "kube-apiserver"}
 """conda-forge package -> its program, which may also be in ``KUBEBUILDER_ASSETS``."""
+
+RUNTIMES = {"npm": "Node.js 26", "python3.14": "Python 3.14"}
+"""Program -> what provides it. Debian's versions are too old, so ``.ci/run`` gets these from conda-forge."""
 
 WINDOWS_PYTHON = "windows-python"
 """What ``tests.platform.wine`` installs."""
@@ -47,7 +48,7 @@ def require(package):
 
         found = find_program(CONDA_PACKAGES[package], {**os.environ, "PATH": path})
         return found or pytest.skip(SKIP_PREFIX + package)
-    for program in PACKAGES[package]:
+    for program in (package,) if package in RUNTIMES else PACKAGES[package]:
         if found := shutil.which(program, path=path):
             return found
     pytest.skip(SKIP_PREFIX + package)
@@ -61,6 +62,7 @@ def how_to_install(packages):
     if CONDA_PACKAGES.keys() & packages:
         create = f"micromamba create -p DIR -c conda-forge {' '.join(CONDA_PACKAGES)}"
         advice.append(f"for Kubernetes: {create}, then set KUBEBUILDER_ASSETS=DIR/bin")
+    advice += [f"for {name}: install {RUNTIMES[name]}" for name in sorted(RUNTIMES.keys() & packages)]
     if {"wine", WINDOWS_PYTHON} & set(packages):
         advice.append("for a Windows Python: python -m tests.platform.wine")
     return "; ".join(advice)

@@ -25,8 +25,7 @@ def test_lock_file_satisfies_pyproject() -> None:
     texts = (*PROJECT["project"]["dependencies"], *(text for extra in EXTRAS for text in optional[extra]))
     for text in (*texts, *PROJECT["build-system"]["requires"]):
         wanted = Requirement(text)
-        if wanted.name != "raftkv":
-            assert any(wanted.specifier.filter(pins_of(canonicalize_name(wanted.name)))), text
+        assert any(wanted.specifier.filter(pins_of(canonicalize_name(wanted.name)))), text
 
 
 def test_every_test_tool_is_pinned() -> None:
