@@ -13,6 +13,7 @@ import os
 import random
 import re
 import sys
+import traceback
 from collections.abc import Callable, Iterable
 from importlib import import_module
 from types import BuiltinFunctionType, ModuleType
@@ -66,6 +67,8 @@ def lock(stop: Stop) -> None:
     random.seed(0)  # so that even an answer that draws from it always gets the same grade
     linecache.updatecache = lambda filename, module_globals=None: []  # tracebacks must not open source files
     linecache.checkcache = lambda filename=None: None
+    # Nor may they list directories, as they do to explain a ModuleNotFoundError.
+    vars(traceback)["_find_incompatible_extension_module"] = lambda module_name: None
     # Many of these functions raise no audit event, so ``_disarm`` replaces them with a call of ``stop``.
     for module in (os, sys.modules["posix"]):
         functions = [name for name, one in vars(module).items() if isinstance(one, BuiltinFunctionType)]
