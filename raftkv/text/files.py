@@ -85,7 +85,7 @@ def decode(data: bytes, name: str = "", warn: Callable[[str], None] = _warn_once
 
 def decode_unicode(data: bytes) -> str:
     """Return the lines of a file that must be Unicode, such as JSON, as one text. Raises TextError."""
-    return "\n".join(LineReader(BytesIO(data)))
+    return _plain("\n".join(LineReader(BytesIO(data))))
 
 
 def decode_name(name: bytes, code_page: str) -> str:

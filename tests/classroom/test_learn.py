@@ -114,7 +114,7 @@ def test_a_pass_is_listed_only_while_it_holds_but_keeps_the_solution_unlocked(ch
         (b'{"ex00_tape":\n{"checks": 4', "line 2"),
         (b"[]", "not a JSON object"),
         (b'{"ex00_tape": true}', "ex00_tape is not"),
-        (b"PK\x03\x04", "not plain text"),
+        (b"PK\x03\x04\x14\x00", "line 1: this is binary data"),
     ],
 )
 def test_a_damaged_progress_file_is_named_and_kept(content, cause, workspace, capsys):

@@ -88,8 +88,8 @@ def test_logging_and_non_ascii_names_do_not_change_the_verdict(tmp_path):
 
 def test_a_binary_file_is_refused_by_both_with_the_cause(tmp_path):
     checked, graded = verdicts(tmp_path, 2, b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR\x81")
-    assert checked == "file_loads" and "not plain text" in graded
-    assert "not plain text" in load(tmp_path / "ex02_vote.py").detail
+    assert checked == "file_loads" and "line 3: this is binary data" in graded
+    assert "line 3: this is binary data" in load(tmp_path / "ex02_vote.py").detail
 
 
 @pytest.mark.parametrize(("number", "line"), [(2, "x = ("), (6, "  größe = 2"), (13, "return 1")])

@@ -49,7 +49,7 @@ def to_text(data: bytes, name: str) -> str:
     try:
         return decode_unicode(data)
     except TextError as error:
-        place = f"{name}:{error.line}"
+        place = f"{name}:{error.line}" if error.line else name
         raise HistoryError(place, f"{error.reason}. A history is EDN, JSON or Jepsen's log") from None
 
 
