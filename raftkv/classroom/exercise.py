@@ -8,7 +8,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from raftkv.classroom.exercises import OUTLINES, Outline
+from raftkv.classroom.outlines import OUTLINES, Outline
 
 if TYPE_CHECKING:  # not lazy imports, because creating a NamedTuple would run those
     from raftkv.classroom.answer import Answer

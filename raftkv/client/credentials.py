@@ -102,7 +102,7 @@ def headers_for(token: str, *, is_stream: bool = False) -> dict[str, str]:
     return headers
 
 
-def current_context(tls: Tls) -> Callable[[], SSLContext]:
+def current_context(tls: Tls) -> "Callable[[], SSLContext]":
     """Return a function that gives the SSL context for the files as they are now. Raises ConfigError.
 
     While renewed files are unusable, such as a new certificate beside the old key, it gives the previous one.

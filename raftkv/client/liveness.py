@@ -64,7 +64,7 @@ class Subject:
     is_due = False
     """Whether the last probe that read keys showed that a response should have arrived."""
 
-    def probe(self) -> RangeRequest:
+    def probe(self) -> "RangeRequest":
         """Return a linearizable read.
 
         It is no transaction, because a cancelled read-only one can crash etcd 3.5.1 (its issue 14110).
@@ -88,7 +88,7 @@ class Turn(Subject):
         self._joined_at = 0  # the revision, once a probe has found the key
         self._was_probed = False
 
-    def probe(self) -> RangeRequest:
+    def probe(self) -> "RangeRequest":
         """Return the read of the key and the one ahead of it, or of the whole queue until it is found."""
         from raftkv.schema.kv import SortOrder
 
@@ -108,14 +108,14 @@ class Turn(Subject):
         self._was_probed = True
 
 
-def _header_only(key: bytes) -> RangeRequest:
+def _header_only(key: bytes) -> "RangeRequest":
     """Return a read that loads no value. Its response names the member and the store's revision."""
     from raftkv.schema.kv import RangeRequest  # slow to import for a command
 
     return RangeRequest(key, count_only=True)
 
 
-def oldest_keys(queue: bytes, limit: int = 1) -> RangeRequest:
+def oldest_keys(queue: bytes, limit: int = 1) -> "RangeRequest":
     """Return the read of the oldest keys with the prefix ``queue``. The first is that of the holder."""
     from raftkv.schema.kv import RangeRequest, SortOrder, SortTarget
 
@@ -160,7 +160,7 @@ def _shows_an_outage(failure: BaseException | None) -> bool:
     return isinstance(failure, TimeoutError)
 
 
-def _shared_read(waits: list[Wait]) -> RangeRequest:
+def _shared_read(waits: list[Wait]) -> "RangeRequest":
     """Return one read that covers the probes of all ``waits``."""
     reads = [wait.subject.probe() for wait in waits]
     if all(read.max_create_revision for read in reads):
@@ -223,7 +223,7 @@ class Monitor:
             if not self.waits.isdisjoint(waits):  # they may all have ended during an earlier probe
                 yield Probe(self._address, waits)
 
-    def answered(self, probe: Probe, reply: RangeResponse) -> None:
+    def answered(self, probe: Probe, reply: "RangeResponse") -> None:
         """End the waits that have received nothing, although two probes in a row found a response due."""
         now = clock.now()
         pairs = {pair.key: pair for pair in sorted(reply.kvs, key=lambda pair: pair.create_revision)}

@@ -87,12 +87,12 @@ class _Monitor(Monitor):
         self._starting_or_ending = threading.Lock()
         self._is_running = False
 
-    def add(self, wait: Wait, send: Callable[[Probe], RangeResponse]) -> None:
+    def add(self, wait: Wait, send: "Callable[[Probe], RangeResponse]") -> None:
         with self._starting_or_ending:
             self.waits.add(wait)
             self._is_running = self._is_running or _start_thread(partial(self._run, send))
 
-    def _run(self, send: Callable[[Probe], RangeResponse]) -> None:
+    def _run(self, send: "Callable[[Probe], RangeResponse]") -> None:
         while True:
             time.sleep(CHECK_SECONDS)
             with self._starting_or_ending:
@@ -480,7 +480,7 @@ class SyncClient:
             self._waits.discard(wait)
             monitor.waits.discard(wait)
 
-    def _probe(self, probe: Probe) -> RangeResponse:
+    def _probe(self, probe: Probe) -> "RangeResponse":
         from raftkv.client.decoding import decoded  # slow to import, and most commands never wait
         from raftkv.schema import json_encode
         from raftkv.schema.kv import RangeResponse
@@ -488,7 +488,7 @@ class SyncClient:
         answer = self.send(probe, "/v3/kv/range", json.loads(json_encode.encode(probe.request)))
         return decoded(probe.endpoint, answer, RangeResponse)
 
-    def _ssl_context(self) -> SSLContext | None:
+    def _ssl_context(self) -> "SSLContext | None":
         return self._context() if self._context else None
 
     def _connection(self, endpoint: Endpoint) -> http.client.HTTPConnection:

@@ -65,7 +65,7 @@ def make_core(
     entries: Sequence[Entry],
     hard_state: HardState,
     *,
-    rng: Random,
+    rng: "Random",
     snapshot: Snapshot | None = None,
     election_ticks: int = 10,
     lease_reads: bool = False,

@@ -33,7 +33,7 @@ class Tls(NamedTuple):
     key: str = ""
     trusts_all: bool = False
 
-    def context(self) -> SSLContext:
+    def context(self) -> "SSLContext":
         """Return the SSL context for these options. Raises ConfigError, which names the file."""
         from raftkv.errors import ConfigError
         from raftkv.tls.contexts import Files, client_context, expiry_warning, utc_now

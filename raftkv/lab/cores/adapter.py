@@ -6,6 +6,7 @@ docs/course/core-contract.md states what the core itself must do.
 """
 
 import inspect
+from annotationlib import Format
 from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
@@ -66,7 +67,7 @@ def missing_methods(core_class: type, parts: Collection[Part]) -> str:
 
 def accepted_options(function: Callable[..., Any], **options: Any) -> dict[str, Any]:
     """Return the keyword arguments that a core's constructor takes, and leave out the others."""
-    parameters = inspect.signature(function).parameters
+    parameters = inspect.signature(function, annotation_format=Format.FORWARDREF).parameters
     if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values()):
         return options
     return {name: value for name, value in options.items() if name in parameters}

@@ -235,7 +235,7 @@ def test_failover_time_is_measured(pause: list[str], capsys: pytest.CaptureFixtu
         ),
         (["--time", "soon"], "--time"),
         (["--time", "0"], "--time"),
-        (["--junit", "/nowhere/junit.xml"], "its directory does not exist"),
+        (["--junit", "/nowhere/junit.xml"], "a directory that exists"),
     ],
 )
 def test_invalid_options_are_refused_before_anything_starts(
@@ -260,7 +260,7 @@ def test_matrix_with_an_unknown_fault_group_starts_no_run(
     ("name", "output"),
     [
         ("", "the directory is not empty"),
-        ("mine", "File exists"),
+        ("mine", "Not a directory"),
         ("mine/run", "Not a directory"),
         ("mine/a/b", "Not a directory"),
     ],

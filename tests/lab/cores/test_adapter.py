@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from raftkv.errors import ConfigError
-from raftkv.lab.cores.adapter import AdaptedMaker
+from raftkv.lab.cores.adapter import AdaptedMaker, accepted_options
 from raftkv.lab.rafttest.schedules import Schedule, play, random_choices
 from raftkv.lab.rafttest.script import Interpreter
 from raftkv.raft import Configuration, HardState, Snapshot, make_core
@@ -60,3 +60,10 @@ def test_a_snapshot_is_refused_with_its_cause():
     snapshot = Snapshot(5, 2, Configuration((1,)))
     with pytest.raises(ConfigError, match="holds a snapshot"):
         ADAPTED(1, (), HardState(2), rng=Random(0), snapshot=snapshot)
+
+
+def test_a_cores_annotations_may_name_what_only_a_type_checker_imports():
+    def core(node_id: int, random: OnlyForTypeCheckers):  # noqa: F821
+        pass
+
+    assert accepted_options(core, random=1, other=2) == {"random": 1}

@@ -46,7 +46,7 @@ class Server(AcceptsNone, Figure2):
         entries: Sequence[Entry],
         hard_state: HardState,
         *,
-        rng: Random,
+        rng: "Random",
         election_ticks: int = 10,
         emit: Emit = discard,
         snapshot: Snapshot | None = None,

@@ -5,6 +5,7 @@ import inspect
 import shutil
 import socket
 import threading
+from annotationlib import Format
 from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
@@ -49,7 +50,8 @@ class Adapter:
             if method not in _REQUIRED and not hasattr(self.user, method):
                 continue
             try:
-                inspect.signature(getattr(self.user, method)).bind(*parameters)
+                given = inspect.signature(getattr(self.user, method), annotation_format=Format.FORWARDREF)
+                given.bind(*parameters)
             except AttributeError, TypeError:
                 signature = f"{method}(self, {', '.join(parameters)})"
                 raise ConfigError(f"--system {name}: {self.name} needs a method {signature}") from None
