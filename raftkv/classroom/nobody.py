@@ -90,7 +90,7 @@ def _compares_with_none(code: CodeType, name: str) -> bool:
             if following.opname == "STORE_FAST":
                 names.add(following.argval)
         jumps_on_none = "NONE" in opname  # POP_JUMP_IF_NONE and the like
-        loads_none = opname == "LOAD_CONST" and None in operands
+        loads_none = opname in ("LOAD_CONST", "LOAD_COMMON_CONSTANT") and None in operands
         is_stored = following.opname.startswith(("RETURN", "STORE"))  # and so not compared
         if jumps_on_none or (loads_none and not is_stored):
             with_none.add(line)
