@@ -25,6 +25,7 @@ NOT_PORTABLE = re.compile(
 )
 
 ALLOWED = {
+    "__init__.py: sys.platform": "the check of Python's version runs before any other module is parsed",
     "classroom/grading/worker.py: os.open": "the null device",
     "classroom/grading/autograder.py: /bin/sh": "a script for the grading server",
     "cli/output.py: os.open": "the null device",

@@ -65,7 +65,8 @@ def decoder_archive() -> bytes:
 def decoder_licenses() -> Iterator[str]:
     """Yield the name, the version and the licence of each of the ``DECODER_LIBRARIES``."""
     for library in map(distribution, DECODER_LIBRARIES):
-        texts = [file.read_text() for file in library.files or () if file.name.startswith("LICENSE")]
+        files = [file for file in library.files or () if file.name.startswith("LICENSE")]
+        texts = [file.read_text(encoding="utf-8") for file in files]
         yield "\n\n".join([f"{library.name} {library.version}", *texts])
 
 
