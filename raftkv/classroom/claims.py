@@ -92,8 +92,8 @@ An exception stops the server. The report shows a state that a real cluster can 
 would stop the other servers too. `raftkv learn pdb N` stops in your code there.""",
     VALID_VALUES.name: "raftkv uses your values as they are, and cannot go on with others.",
     NO_VERDICT.name: """\
-This may be a bug in raftkv. It can also follow from a changed signature, a None where a number belongs,
-or an index beyond the log. If your code has none of these, please report it.""",
+This may be a bug in raftkv. It can also follow from a None where a number belongs,
+or an index beyond the log. If your code has neither, please report it.""",
     RIGHT_TYPE.name: "A path without `return` gives None, and `a and b` gives one of its operands.",
     RETURNS.name: "A server does one thing at a time. While a call runs, it answers nobody.",
     PURE.name: f"""\

@@ -23,6 +23,7 @@ from raftkv.classroom.claims import (
     WRITTEN,
     Claim,
 )
+from raftkv.classroom.sandbox_rules import REMOVED
 from raftkv.lab.rafttest.cluster import Impossible
 from raftkv.lab.rafttest.shrink import Script
 
@@ -216,10 +217,11 @@ def failure_from(error: BaseException, script: Script, answer: Path) -> Failure:
             return Failure(RETURNS, f"{error}.", place, script)
         case BreakpointReached():
             return Failure(NO_BREAKPOINT, USE_PDB, place, script)
+        case NotImplementedError() if error.args == (REMOVED,):
+            return Failure(WRITTEN, WITHHELD, place, script)
         case NotImplementedError():
             _file_and_line, _, method = place.partition(" ")
-            missing = f"{method} is not implemented yet." if place else WITHHELD
-            return Failure(WRITTEN, missing, place, script)
+            return Failure(WRITTEN, f"{method or error} is not implemented yet.", place, script)
         case _ if place:
             return Failure(NO_EXCEPTION, described(error) + _raised_in(error, answer), place, script)
         case _:

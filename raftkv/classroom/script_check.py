@@ -493,13 +493,19 @@ def _checked(code: type, base: type, name: str) -> Callable[..., Any]:
     binds = hasattr(descriptor, "__get__")  # bind it as Python would: it may be a static method, for example
     return_type = typing.get_type_hints(getattr(base, name))["return"]  # students may omit annotations
 
+    body = getattr(inspect.unwrap(rule), "__code__", None)
+    place = f"{Path(body.co_filename).name}:{body.co_firstlineno} {name}" if body else ""
+
     @functools.wraps(rule)
     def call(self: object, /, *arguments: Any, **keywords: Any) -> Any:
         bound = descriptor.__get__(self, type(self)) if binds else descriptor
-        result = bound(*arguments, **keywords)
+        try:
+            result = bound(*arguments, **keywords)
+        except TypeError as error:
+            if error.__traceback__ and error.__traceback__.tb_next:  # the method has begun to run
+                raise
+            raise Broken(LOADS, f"{error}; keep the parameters that the stub gives {name}", place) from None
         if return_type is not type(None) and not isinstance(result, return_type):
-            body = getattr(inspect.unwrap(rule), "__code__", None)
-            place = f"{Path(body.co_filename).name}:{body.co_firstlineno} {name}" if body else ""
             detail = f"{name} returned {result!r}, but must return {return_type.__name__}"
             raise Broken(RIGHT_TYPE, detail, place)
         return result

@@ -90,13 +90,13 @@ def restrict_files(*, may_read: bool) -> None:
     _libc.close(ruleset)
 
 
-def restrict_system_calls() -> None:
-    """Let every system call fail with EPERM, except the ``SYSTEM_CALLS``.
+def restrict_system_calls() -> bool:
+    """Let every system call fail with EPERM, except the ``SYSTEM_CALLS``. Return whether that was possible.
 
     Landlock alone would let a process change a file's mode, and signal or limit its user's other processes.
     """
     if _libc is None or sys.maxsize < 1 << 32 or (machine := os.uname().machine) not in ARCHITECTURES:
-        return
+        return False
     column = list(ARCHITECTURES).index(machine)
     refuse = BPF_RETURN, 0, 0, SECCOMP_ERRNO | errno.EPERM
     # An instruction has a code, how many to skip if a test is true and if it is false, and an operand.
@@ -109,9 +109,8 @@ def restrict_system_calls() -> None:
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *one) for one in program))
     header = ctypes.create_string_buffer(struct.pack("HP", len(program), ctypes.addressof(code)))
     _call(_libc.prctl, PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
-    _call(
-        _libc.syscall, SECCOMP[column], SECCOMP_SET_MODE_FILTER, SECCOMP_ALL_THREADS, ctypes.addressof(header)
-    )
+    arguments = SECCOMP[column], SECCOMP_SET_MODE_FILTER, SECCOMP_ALL_THREADS, ctypes.addressof(header)
+    return _call(_libc.syscall, *arguments) == 0
 
 
 def _call(function: Any, *arguments: int) -> int:

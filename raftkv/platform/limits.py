@@ -96,6 +96,13 @@ def give_up_root() -> None:
             os.setuid(NOBODY)
 
 
+def address_space() -> int:
+    """Return the bytes that this process has mapped, or 0 if the system does not tell."""
+    with suppress(OSError), open("/proc/self/statm", "rb") as sizes:  # noqa: PTH123 - pathlib is slow to import
+        return int(sizes.read().split()[0]) * resource.getpagesize()
+    return 0
+
+
 def confine(cpu_seconds: int, memory_bytes: int) -> None:
     """Limit CPU time and memory permanently, and forbid new files, sockets and processes. Unix only."""
     _limit_memory(memory_bytes)

@@ -89,7 +89,7 @@ WRITE_NO_FILE_EITHER = {
 
 READ_PATHS = {
     *("--cacert", "--cert", "--key", "--dest-cacert", "--dest-cert", "--dest-key", "--data"),
-    *("--restore", "--record", "--read", "--bin", "--roster", "--data-dir"),
+    *("--restore", "--record", "--read", "--bin", "--roster", "--decisions", "--data-dir"),
 }
 
 

@@ -30,8 +30,9 @@ An exercise without cases (the quiz, or invariants to write) sends explicit quer
 ``roster_file``   reads a roster; ``spreadsheet`` reads and writes CSV
 ``uploads``       lists and reads the files in a directory or zip archive
 ``submissions``   groups those files by owner, and picks the answer to each exercise
-``matching``      matches owners to the students on a roster
+``matching``      matches owners to the students on a roster; ``gradescope_export`` names them first
 ``roster``        joins these into the students of a class, with warnings about files that are not graded
+``decisions``     reads the teacher's decisions, and lists the cases that need one
 ``gradebooks``    writes import files for Canvas and Moodle
 ``formats``       writes grades for Gradescope, JUnit, CSV and HTML (``class_page``)
 ``kit``           writes an autograder for Gradescope or GitHub Actions, which runs ``autograder``

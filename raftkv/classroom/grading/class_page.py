@@ -27,6 +27,7 @@ td.number { text-align: right; white-space: nowrap; }
 .student small { display: inline-block; font-weight: normal; color: var(--dim); }
 .right { background: var(--good-back); } .wrong { background: var(--alarm-back); color: var(--alarm); }
 .none { color: var(--dim); } .undecided { background: var(--weak-back); }
+.decided > details > summary { font-weight: bold; }
 .failure { border-top: 1px solid var(--line); padding: .4em 0; } .failure p { margin: .2em 0; }
 .failure small { color: var(--dim); } .failure pre { margin: .3em 0 .3em 1em; white-space: pre-wrap; }
 body.projector { font-size: 22px; max-width: 60em; } meter { width: 12em; }
@@ -56,7 +57,7 @@ def class_page(
     listed = "".join(f"<li>{number}. {escape(title)}</li>" for number, title in titles.items())
     rows = "\n".join(_row(student, own, explained) for student, own in students)
     right = "".join(
-        f"<td>{sum(grade.is_right for grade in column)} of {len(students)}</td>"
+        f"<td>{sum(grade.has_passed for grade in column)} of {len(students)}</td>"
         for column in zip(*grade_rows, strict=True)
     )
     grades = [grade for own in grade_rows for grade in own]
@@ -69,7 +70,8 @@ def class_page(
 <h1>Grades</h1>
 {paragraph}<ul id=exercises>{listed}</ul>
 <p id=key>{SYMBOLS["right"]} right, {SYMBOLS["wrong"]} wrong, {SYMBOLS["undecided"]} needs your decision,
-{SYMBOLS["none"]} nothing to grade. Click a cell for the reason or the follow-up questions.</p>
+{SYMBOLS["none"]} nothing to grade, <strong>bold</strong> points that you have decided.
+Click a cell for the reason or the follow-up questions.</p>
 <table id=grades>
 <thead><tr><th>student</th>{exercises}<th>points</th></tr></thead>
 <tbody>
@@ -89,7 +91,7 @@ def projector_page(grades: Sequence[Grade]) -> str:
     rows = []
     for number in dict.fromkeys(grade.exercise for grade in grades):
         answers = [grade for grade in grades if grade.exercise == number]
-        right, count = sum(grade.is_right for grade in answers), len(answers)
+        right, count = sum(grade.has_passed for grade in answers), len(answers)
         title = escape(lessons()[number].outline.title)
         meter = f'<meter max={count} value={right} aria-label="right answers"></meter>'
         rows.append(f"<tr><th>{number}. {title}</th><td>{meter} {right} of {count} right</td></tr>")
@@ -126,17 +128,19 @@ def _row(student: Student, own: Sequence[Grade], explained: Explained) -> str:
 
 def _cell(grade: Grade, why: str) -> str:
     """Render a result as one symbol that opens its explanation, so that any number of exercises fits."""
-    text = f"<p>{escape(why)}</p>"
-    if grade.is_right:
+    text = "".join(f"<p>{escape(line)}</p>" for line in why.splitlines())
+    text += "".join(f"<p>{escape(one.text)}<p><i>{escape(one.answer)}</i>" for one in grade.questions)
+    if grade.is_decided:
+        kind, label = "decided", f"{grade.points} of {grade.max_points} points, by your decision"
+    elif grade.is_right:
         kind, label = "right", "right"
-        text = "".join(f"<p>{escape(one.text)}<p><i>{escape(one.answer)}</i>" for one in grade.questions)
     elif grade.is_undecided:
         kind, label = "undecided", "not graded"
     elif grade.rule:
         kind, label = "wrong", escape(grade.sentence or grade.rule)
     else:
         kind, label = "none", "nothing to grade"
-    symbol = grade.points if kind == "wrong" and grade.points else SYMBOLS[kind]
+    symbol = grade.points if kind == "decided" or (kind == "wrong" and grade.points) else SYMBOLS[kind]
     summary = f'<summary title="{label}" aria-label="{label}">{symbol}</summary>'
     heading = f"<p><strong>Exercise {grade.exercise}: {label}</strong></p>"
     return f"<td class={kind}><details name=cell>{summary}<div>{heading}{text}</div></details></td>"
@@ -165,7 +169,7 @@ def _common_failures(grades: Sequence[Grade], *, quotes_code: bool = True) -> st
     """
     failures = defaultdict[tuple[int, str], list[Grade]](list)
     for grade in grades:
-        if grade.rule and not grade.is_undecided:
+        if grade.rule and not grade.obstacle:
             shown = grade if quotes_code else _without_submitted_text(grade)
             failures[shown.exercise, shown.rule].append(shown)
     most_frequent_first = sorted(failures, key=lambda key: (-len(failures[key]), key))

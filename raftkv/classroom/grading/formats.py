@@ -4,7 +4,8 @@ import json
 import re
 import textwrap
 import unicodedata
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from itertools import groupby
 from typing import Any
 from xml.etree import ElementTree
@@ -35,13 +36,29 @@ NOT_FINAL = "The total is not final, because an exercise could not be graded. Te
 
 
 def explained(grade: Grade) -> str:
-    """Return the explanation of a failed exercise, or "" if it passed."""
-    if grade.is_right:
+    """Return what a student is told about an exercise besides the points, or "" if it simply passed."""
+    return "\n".join(filter(None, (*_from_teacher(grade), _from_check(grade))))
+
+
+def _from_teacher(grade: Grade) -> Iterator[str]:
+    if grade.is_decided:
+        yield "Your teacher has decided these points."
+    if grade.comment:
+        yield f"Your teacher's comment: {grade.comment}"
+
+
+def _from_check(grade: Grade) -> str:
+    if grade.has_passed:
+        return "The answer passed the check." if grade.is_decided else ""
+    if grade.is_decided and (grade.obstacle or not grade.rule):
         return ""
-    if grade.stopped:  # do not suggest ``learn check``, which has no sandbox
-        return f"{NOT_GRADED} {grade.stopped}"
-    rule = f"{grade.rule} ({cite(grade.section)}): " if grade.rule else ""
     place = f" Look at {grade.place}." if grade.place else ""
+    # These do not suggest ``learn check``, which has no sandbox.
+    if grade.stopped:
+        return f"{NOT_GRADED} {grade.stopped}"
+    if grade.import_error:
+        return f"{NOT_GRADED} {grade.import_error}{place} {ON_IMPORTS}"
+    rule = f"{grade.rule} ({cite(grade.section)}): " if grade.rule else ""
     seed = "" if grade.seed is None else f" --seed {grade.seed}"
     lesson = lessons()[grade.exercise].twisted(grade.student.twist)
     twist, standard = "", ""
@@ -52,9 +69,7 @@ def explained(grade: Grade) -> str:
         standard = f" {WITHOUT_TWIST} {CLEARS_TWIST}"
     again = f" {TO_REPRODUCE}raftkv learn check {grade.exercise}{twist}{seed}" if grade.rule else ""
     stage = f"Stage {grade.stage}: " if grade.stage else ""
-    imports = f" {ON_IMPORTS}" if grade.import_error else ""
-    undecided = f"{NOT_GRADED} " if grade.import_error else ""
-    return f"{undecided}{stage}{rule}{grade.why}{place}{imports}{standard}{again}"
+    return f"{stage}{rule}{grade.why}{place}{standard}{again}"
 
 
 def name_of(grade: Grade) -> str:
@@ -167,11 +182,12 @@ def report(grade: Grade) -> str:
     """Return the explanation of a failed exercise in lines, with a command and the example."""
     # An example ends with Expected and Got, so the explanation need not repeat them.
     brief = grade._replace(why=grade.sentence) if grade.example else grade
-    explanation, _, command = explained(brief).partition(TO_REPRODUCE)
-    text = textwrap.fill(explanation, WIDTH, break_long_words=False, break_on_hyphens=False)
+    explanation, _, command = _from_check(brief).partition(TO_REPRODUCE)
+    fill = partial(textwrap.fill, width=WIDTH, break_long_words=False, break_on_hyphens=False)
+    text = "\n".join(map(fill, filter(None, (*_from_teacher(grade), explanation))))
     if command:  # on a line of its own, so that it can be copied
         text += f"\n{TO_REPRODUCE}{command}"
-    if grade.example and not grade.stopped:
+    if grade.example and not grade.obstacle:
         text += "\n\nThe case that fails:\n" + textwrap.indent("\n".join(grade.example), "  ")
     return text
 

@@ -39,15 +39,13 @@ Table = tuple[list[list[str]], dict[str, list[str | None]]]
 class Target(NamedTuple):
     """The assignment that gets the grades: its ``title``, ``exercises``, and whether to ``scale``.
 
-    ``maximum`` is the sum of the exercises' points. ``is_chosen`` is false if they are only those that
-    somebody has handed in.
+    ``maximum`` is the sum of the exercises' points.
     """
 
     title: str
     exercises: Sequence[int]
     maximum: float
     scale: bool = False
-    is_chosen: bool = True
 
 
 class Column(NamedTuple):
@@ -183,8 +181,6 @@ class Gradebook:
             self._adapt_to_maximum(their_maximum)
         else:
             self._adapt_to_maximum(theirs=None)
-            if not self._target.is_chosen and len(self._target.exercises) > 1:
-                maximum = ""  # or else one student's further answer would lower everybody's percentage
             if rows[0].layout.columns:  # without a roster there are none
                 self.warnings.append(
                     f"the roster has no assignment {title!r}, so existing grades were not checked; "

@@ -19,16 +19,18 @@ from tempfile import TemporaryDirectory
 from types import FrameType
 from typing import NamedTuple
 
+from raftkv.classroom.allowed_modules import ALLOWED_MODULES
 from raftkv.classroom.answer import Endless
-from raftkv.classroom.claims import CONTRACT, LOADS, NO_EXCEPTION, WRITTEN
+from raftkv.classroom.claims import CONTRACT, LOADS, NO_EXCEPTION, NO_VERDICT, WRITTEN
 from raftkv.classroom.exercise import Lesson, Submission, lessons
 from raftkv.classroom.explain import plainer
 from raftkv.classroom.grading.package import write_copy
 from raftkv.classroom.grading.questions import Examiner, Question, mixed
 from raftkv.classroom.grading.remote import STOPPED
-from raftkv.classroom.grading.roster import Student, is_undecided, read_submission
+from raftkv.classroom.grading.roster import Decision, Student, is_undecided, read_submission
 from raftkv.classroom.grading.scripts import Task, first_failure
 from raftkv.classroom.grading.similarity import Fingerprints, Similarity, similarities
+from raftkv.classroom.grading.submissions import Choice
 from raftkv.classroom.grading.supervisor import Launcher, Sandbox
 from raftkv.classroom.script import WITHHELD, Broken, Failure, Found
 from raftkv.classroom.script_check import ScriptCheck, checks_of
@@ -54,8 +56,13 @@ SANDBOX_ERRORS = (
 )
 """The starts of the names of exceptions that an answer may owe to the sandbox, which has no files."""
 
-IMPORT_ERRORS = ("ImportError: ", "ModuleNotFoundError: ")
-"""The starts of the errors that an answer may owe to a library that the grader lacks."""
+IMPORT_ERROR = re.compile(
+    r"(ImportError|ModuleNotFoundError): (cannot import name '(?P<name>\w+)' from '(?P<module>[\w.]+)'"
+    r"|No module named '(?P<missing>[\w.]+)')?"
+)
+
+SYSTEM_MODULES = ("errno", "os", "signal", "subprocess", "sys", "time")
+"""Those of the ``ALLOWED_MODULES`` that may have other names on the student's system."""
 
 PLACE = re.compile(r"(?P<file>\w+\.py)(?::(?P<line>\d{1,6}))? (?P<method>.{1,100})")
 """Matches ``file.py:12 method`` and ``file.py method``."""
@@ -89,7 +96,7 @@ class Grade(NamedTuple):
     stage: str = ""
     """The first stage that failed, in an exercise that has stages."""
     stopped: str = ""
-    """Why the sandbox stopped the answer, if it did."""
+    """Why the answer has no verdict, if the sandbox stopped it or raftkv itself failed."""
     import_error: str = ""
     """The answer's error, if it imports something that the grader lacks and the student may have."""
     right_under: str = ""
@@ -101,9 +108,34 @@ class Grade(NamedTuple):
         return self.points == self.max_points
 
     @property
+    def has_passed(self) -> bool:
+        """Whether the answer passed its check, whatever the teacher has decided."""
+        return not self.why
+
+    @property
+    def obstacle(self) -> str:
+        """What kept the check of the answer from reaching a verdict, or ""."""
+        return self.stopped or self.import_error
+
+    @property
+    def is_decided(self) -> bool:
+        """Whether ``points`` are the teacher's."""
+        return self.student.is_decided(self.exercise)
+
+    @property
     def is_undecided(self) -> bool:
         """Whether the teacher must look at the answer before it has a grade. ``points`` is not final."""
-        return bool(self.stopped or self.import_error) or is_undecided(self.student, self.exercise)
+        return not self.is_decided and (bool(self.obstacle) or is_undecided(self.student, self.exercise))
+
+    @property
+    def comment(self) -> str:
+        """The teacher's comment for the student."""
+        return self.student.decisions.get(self.exercise, Decision()).comment
+
+    @property
+    def is_late(self) -> bool:
+        """Whether the download marks the answer as late."""
+        return self.student.answers.get(self.exercise, Choice()).is_late
 
 
 class Outcome(NamedTuple):
@@ -167,8 +199,9 @@ def grade(
     for own, _fingerprints in results:
         earned = own.points or (_points_before(own) if partial_credit else 0)
         max_points = points.get(own.exercise, own.max_points)
+        decided = own.student.decisions.get(own.exercise, Decision()).points
         grades[own.student.id, own.exercise] = own._replace(
-            points=total([earned * max_points / own.max_points]),
+            points=total([earned * max_points / own.max_points if decided is None else decided]),
             max_points=total([max_points]),
             similarities=tuple(similar[own.exercise][own.student.id]),
         )
@@ -184,12 +217,12 @@ def total(points: Iterable[float]) -> float:
 def stop_warnings(grades: Sequence[Grade]) -> list[str]:
     """Return a warning for each answer that the sandbox or a failed import stopped, but may be right."""
     warnings = []
-    for one in grades:
+    for one in (grade for grade in grades if grade.is_undecided):
         result = f"{one.student.id}: {lessons()[one.exercise].name}.py is not graded, because"
         if one.stopped:
             warnings.append(
                 f"{result} {one.stopped} "
-                "It may be right otherwise: remove the cause in a copy, and grade that."
+                "It may be right otherwise: read it, and give its points in --decisions."
             )
         elif one.import_error:
             place = f" at {one.place}" if one.place else ""
@@ -204,7 +237,7 @@ def twist_warnings(grades: Sequence[Grade]) -> list[str]:
     """Return a warning for each failed answer that is right under another twist than its student's."""
     warnings = []
     for one in grades:
-        if one.right_under:
+        if one.right_under and not one.is_decided:
             graded = f"under the twist {one.student.twist}" if one.student.twist else "as standard Raft"
             warnings.append(
                 f"{_result(one)} {graded}, but is right under the twist {one.right_under}. "
@@ -276,9 +309,9 @@ def _grade(
         comparison.insert(0, f"Expected: {plainer(failure.expected)}")
     short_script = failure.script if len(failure.script) <= MAX_EXAMPLE_STEPS else ()
     case = failure.state or short_script
-    is_import_error = claim in (LOADS, NO_EXCEPTION) and failure.detail.startswith(IMPORT_ERRORS)
+    is_import_error = claim in (LOADS, NO_EXCEPTION) and _may_work_for_student(failure.detail, lesson)
     is_sandbox_error = claim == NO_EXCEPTION and failure.detail.startswith(SANDBOX_ERRORS)
-    is_stopped = claim == STOPPED or is_sandbox_error or failure.detail == WITHHELD
+    is_stopped = claim in (STOPPED, NO_VERDICT) or is_sandbox_error or failure.detail == WITHHELD
     failed = grade._replace(
         rule=claim.name,
         section=claim.section,
@@ -294,6 +327,17 @@ def _grade(
     if try_twists and claim not in (LOADS, WRITTEN, STOPPED):  # those fail under any twist
         failed = failed._replace(right_under=_other_twist(lesson, student, source, launcher, salt))
     return failed, fingerprints
+
+
+def _may_work_for_student(error: str, lesson: Lesson) -> bool:
+    """Return whether an error is that of an import which may fail only in the grader."""
+    if (found := IMPORT_ERROR.match(error)) is None:
+        return False
+    module = found["module"] or found["missing"] or ""
+    if module == lesson.package.__name__:  # the sandbox may have a smaller form of it
+        return hasattr(lesson.package, found["name"] or "")
+    is_same_everywhere = module in ALLOWED_MODULES and module not in SYSTEM_MODULES
+    return not is_same_everywhere and module.partition(".")[0] != "raftkv"
 
 
 def _other_twist(lesson: Lesson, student: Student, source: str, launcher: Launcher, salt: str) -> str:

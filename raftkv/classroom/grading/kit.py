@@ -28,7 +28,7 @@ python3 -c 'import ensurepip' || install python3-venv
 python3 -m venv installer
 installer/bin/python -m pip install uv
 UV_PYTHON_INSTALL_DIR=$PWD/python installer/bin/uv venv --python 3.15 --seed venv
-venv/bin/python -m pip install {wheel}
+venv/bin/python -m pip install {wheel} pytest  # an answer may have tests of its own
 {tools}"""
 
 RUN = """\
@@ -56,7 +56,7 @@ jobs:
         with:
           python-version: "3.15"
       - name: Install raftkv
-        run: python -P -m pip install .github/{wheel}
+        run: python -P -m pip install .github/{wheel} pytest
       - name: Grade
         env:
           {salt}: ${{{{ secrets.{salt} }}}}

@@ -52,7 +52,25 @@ class RosterIndex:
 
     def has(self, name: str) -> bool:
         """Return whether a directory name matches any student."""
-        return bool(self._by_name(name).rows)
+        return bool(self.find(name))
+
+    def find(self, name: str) -> Sequence[Row]:
+        """Return the students who have this id, or else this login or the like, or else this name."""
+        return self._by_name(name).rows
+
+    def id_of(self, name: str, email: str, number: str) -> str:
+        """Return the id of the one student whom an address or a student number identifies, or ""."""
+
+        def having(key: str) -> list[Row]:
+            return self._index.get(("key", _key(key)), [])
+
+        # A login or a Canvas id may equal these by chance, so then the name must fit too.
+        by_number = [row for row in having(number) if _key(row.fields.get("number", "")) == _key(number)]
+        by_login = [
+            row for key in (email.partition("@")[0], number) for row in having(key) if _fits(row, name)
+        ]
+        candidates = {row.id for row in having(email) or by_number or by_login}
+        return candidates.pop() if len(candidates) == 1 else ""
 
     def match(self, owners: Iterable[Owner]) -> dict[Owner, Match]:
         """Match all owners. Of several that point to one student, only the single best is accepted."""

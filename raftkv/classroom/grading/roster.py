@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftkv.classroom.exercise import Lesson, lessons
+from raftkv.classroom.grading.gradescope_export import read_export
 from raftkv.classroom.grading.matching import By, RosterIndex
 from raftkv.classroom.grading.roster_file import Row, read_roster
 from raftkv.classroom.grading.spreadsheet import write_csv
@@ -30,9 +31,19 @@ WORK = (".py", ".ipynb", ".rar", ".7z", ".tar", ".gz", ".tgz")
 TEMPLATE_FILE = re.compile(r"(.*/)?(README(\.md|\.rst|\.txt)?|ex\d\d_\w+\.md)", re.I)
 """Path of a file that a kit's template repository has beside the stubs."""
 
+MAY_BE_UNMATCHED = "a submission that matches nobody on the roster may be this student's"
+
 MAY_BE_A_CLASSMATES = (
     "it lies in a directory that may be a classmate's; if it is this student's work, move it to their own"
 )
+
+
+class Decision(NamedTuple):
+    """One ``line`` of the teacher's decisions. Without ``points``, those of the check stand."""
+
+    points: float | None = None
+    comment: str = ""
+    line: int = 0
 
 
 class Student(NamedTuple):
@@ -51,6 +62,11 @@ class Student(NamedTuple):
     others: Sequence[str] = ()
     doubt: str = ""
     row: Row = Row()
+    decisions: Mapping[int, Decision] = {}
+
+    def is_decided(self, exercise: int) -> bool:
+        """Return whether the teacher has set the points of an exercise."""
+        return self.decisions.get(exercise, Decision()).points is not None
 
 
 class Class(NamedTuple):
@@ -69,7 +85,10 @@ def read_class(source: Path, roster: Path | None, *, single: bool = False, name_
     if there are no students.
     """
     uploads = list_uploads(source)
-    if roster is not None:
+    if not single and (export := read_export(uploads)):
+        rows = export.roster() if roster is None else _checked(roster)
+        found = _with_roster(source, list(export.filed_by_student(rows)), rows, name_absent=name_absent)
+    elif roster is not None:
         found = _with_roster(source, uploads, _checked(roster), name_absent=name_absent)
     else:
         found = _one_student(source, uploads) if single else _without_roster(source, uploads)
@@ -201,15 +220,14 @@ def _with_roster(source: Path, uploads: Sequence[Upload], rows: Sequence[Row], *
     doubts: dict[str, str] = {}
     files = defaultdict[str, dict[Owner, list[Handed]]](dict)
     folders: dict[str, Path] = {}
-    has_stray_answer = False
+    has_stray_work = bool(warnings)
     for owner, match in index.match(owners).items():
         if match.problem:
             warnings.append(f"{owner.path} is not graded: {match.problem}")
             doubts |= {
                 row.id: f"a submission could not be matched to {row.id} for certain" for row in match.rows
             }
-            if not match.rows and any(not one.is_stub for one in choose_answers(owners[owner]).values()):
-                has_stray_answer = True
+            has_stray_work |= _has_work(owners[owner])
             continue
         row = match.rows[0]
         files[row.id][owner] = owners[owner]
@@ -225,16 +243,20 @@ def _with_roster(source: Path, uploads: Sequence[Upload], rows: Sequence[Row], *
     absent = [row.id for row in rows if row.id not in files and row.id not in doubts]
     if absent and name_absent:
         warnings.append(f"no submission was found for: {', '.join(absent)}")
-    if has_stray_answer:
-        doubts |= dict.fromkeys(
-            absent, "a submission that matches nobody on the roster may be this student's"
-        )
     suspects = _suspects({owner: student for student, own in files.items() for owner in own}, len(rows))
     students = [
         _student(row, folders.get(row.id, source), _own_files(files[row.id], suspects, warnings))
         for row in known.values()
     ]
+    if has_stray_work:
+        doubts = {one.id: MAY_BE_UNMATCHED for one in students if not one.answers} | doubts
     return Class([one._replace(doubt=doubts.get(one.id, "")) for one in students], warnings)
+
+
+def _has_work(files: Sequence[Handed]) -> bool:
+    """Return whether files may be a student's work: an answer, or code or an archive under another name."""
+    has_answer = any(not choice.is_stub for choice in choose_answers(files).values())
+    return has_answer or any(_unowned([file for file in files if file.upload.exercise is None]))
 
 
 def _assign_loose_files(owners: dict[Owner, list[Handed]]) -> list[Handed]:
@@ -263,6 +285,9 @@ def _unowned(files: Sequence[Handed]) -> Iterator[str]:
 def file_warnings(student: Student, exercises: Collection[int]) -> Iterator[str]:
     """Yield a warning for each file of a student that is taken under another name, or may be lost."""
     stubs = []
+    exercises = [number for number in exercises if not student.is_decided(number)]
+    if student.decisions and not exercises:
+        return
     for number in exercises:
         choice = student.answers.get(number, Choice())
         if choice.problem:
@@ -283,14 +308,17 @@ def file_warnings(student: Student, exercises: Collection[int]) -> Iterator[str]
 
 def is_undecided(student: Student, exercise: int) -> bool:
     """Return whether the teacher must resolve unclear files before the student has a grade."""
+    if student.is_decided(exercise):
+        return False
     if exercise in student.answers:
         return bool(student.answers[exercise].problem)
     return bool(student.doubt or (student.others and not student.answers))
 
 
 def has_answer(student: Student, exercises: Collection[int]) -> bool:
-    """Return whether a student has handed in more than the stub for any of these exercises."""
-    return any(number in exercises and not choice.is_stub for number, choice in student.answers.items())
+    """Return whether a student has handed in more than the stub for any of these, or has a decision."""
+    handed_in = {number for number, choice in student.answers.items() if not choice.is_stub}
+    return any(number in handed_in or student.is_decided(number) for number in exercises)
 
 
 def read_submission(student: Student, lesson: Lesson) -> str:

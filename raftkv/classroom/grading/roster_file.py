@@ -3,7 +3,7 @@
 import re
 import unicodedata
 from collections import Counter, defaultdict
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -96,20 +96,29 @@ FIELDS = {folded(header): field for field, headers in HEADERS.items() for header
 def read_roster(path: Path) -> list[Row]:
     """Return the students of a roster. Raises ConfigError, naming the line, if it cannot be understood."""
     try:
-        with path.open("rb") as file:
-            return _rows(_text(file.read(MAX_BYTES + 1), str(path)))
+        return _rows(read_text(path))
     except OSError as error:
         raise ConfigError(f"the roster {path} can't be read: {error.strerror}") from None
     except ValueError as error:
         raise ConfigError(f"the roster {path}: {error}") from None
 
 
-def _text(data: bytes, name: str) -> str:
+def rows_from(header: Sequence[str], table: Iterable[Sequence[str]]) -> list[Row]:
+    """Return the students of a roster that is not a file. Raises ValueError."""
+    lines = [Line(number, list(cells)) for number, cells in enumerate(table, 1)]
+    layout = Layout(header, _columns(Line(0, list(header)), lines))
+    return _unique([_row(line, layout) for line in lines])
+
+
+def read_text(path: Path) -> str:
+    """Return the text of a teacher's CSV file. Raises OSError and ValueError."""
+    with path.open("rb") as file:
+        data = file.read(MAX_BYTES + 1)
     if data.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")):  # the signatures of zip (xlsx) and of xls
         raise ValueError("it is a workbook or an archive; save or export it as CSV")
     if len(data) > MAX_BYTES:
         raise ValueError(f"it is larger than {MAX_BYTES // 1_000_000} MB")
-    return decode(data, name)
+    return decode(data, str(path))
 
 
 def _rows(text: str) -> list[Row]:

@@ -60,9 +60,10 @@ Stop = Callable[[str], NoReturn]
 def lock(stop: Stop) -> None:
     """Lock down this process permanently. ``stop`` gets each forbidden action and must exit."""
     modules = {name: import_module(name) for name in UNAUDITED}
+    reserved = limits.address_space()  # a library may have reserved much, as numpy does for each core
     limits.give_up_root()
     confinement.restrict_files(may_read=False)
-    limits.confine(MAX_CPU_SECONDS, MEMORY_BYTES)
+    limits.confine(MAX_CPU_SECONDS, reserved + MEMORY_BYTES)
     confinement.restrict_system_calls()
     random.seed(0)  # so that even an answer that draws from it always gets the same grade
     linecache.updatecache = lambda filename, module_globals=None: []  # tracebacks must not open source files

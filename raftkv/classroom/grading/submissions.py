@@ -67,6 +67,7 @@ class Choice(NamedTuple):
     problem: str = ""
     note: str = ""
     is_stub: bool = False
+    is_late: bool = False
 
 
 def by_owner(
@@ -193,7 +194,13 @@ def _choose(expected: str, files: Sequence[Handed]) -> Choice:
     note = "" if has_right_name else f"{chosen.upload.path} is taken as {expected}"
     if differing:
         note = f"{chosen.upload.path} is used; different and not graded: {listed(_paths(differing))}"
-    return Choice(chosen.upload.source, note=note)
+    return Choice(chosen.upload.source, note=note, is_late=any(map(_is_marked_late, chosen.upload.parts)))
+
+
+def _is_marked_late(name: str) -> bool:
+    """Return whether a file or an archive has Canvas' mark of a late submission."""
+    found = CANVAS.fullmatch(name)
+    return bool(found and re.search(r"(?i)_late_$|^late_anon_$", name[: found.start("id")]))
 
 
 def _is_test_or_notes(file: Handed, expected: str) -> bool:

@@ -57,6 +57,13 @@ MAX_TOTAL_BYTES = 64 << 20
 START = "import sys; from raftkv.classroom.grading.worker import main; main(*sys.argv[1:])"
 
 
+def has_kernel_sandbox() -> bool:
+    """Return whether this system lets the kernel confine an answer, by trying it in another process."""
+    trial = "from raftkv.platform.confinement import restrict_system_calls as tried; exit(not tried())"
+    command, environment = python.command("-c", trial), python.environment(os.environ)
+    return subprocess.run(command, env=environment, check=False).returncode == 0  # noqa: S603 (our own code)
+
+
 class Launcher(ExitStack):
     """A process that loads an exercise once, and forks a fresh worker for one ``Sandbox`` at a time."""
 

@@ -33,6 +33,11 @@ MAX_INNER_BYTES = 20_000_000
 MAX_NAME = 1000
 """Characters in one file name. An archive with a longer one counts as damaged."""
 
+GRADESCOPE_METADATA = "submission_metadata.yml"
+
+MAX_METADATA_BYTES = 100_000_000
+"""The limit on that file, which has the results of all of the students' attempts."""
+
 IGNORED = ("__MACOSX", "__pycache__", "site-packages", "node_modules")
 """Directories that are not searched, besides hidden ones."""
 
@@ -162,23 +167,25 @@ def _open_file(path: Path) -> IO[bytes]:
 
 
 def _file(parts: Parts, open_file: Callable[[], IO[bytes]]) -> Upload:
-    """Return a file's upload. Only an answer is read, and gets its source or the problem with it."""
+    """Return a file's upload. Only answers and Gradescope's metadata get a source, or the problem with it."""
     upload = Upload(parts, exercise=_exercise_of(parts))
-    if upload.exercise is None:
+    is_metadata = parts[-1] == GRADESCOPE_METADATA
+    if upload.exercise is None and not is_metadata:
         return upload
+    limit = MAX_METADATA_BYTES if is_metadata else MAX_BYTES
     try:
         with open_file() as file:
-            data = file.read(MAX_BYTES + 1)
+            data = file.read(limit + 1)
     except ZIP_ERRORS as error:
         cause = getattr(error, "strerror", None) or "it is damaged, encrypted or packed with a rare method"
         return upload._replace(problem=f"the file cannot be read: {cause}")
-    if len(data) > MAX_BYTES:
-        return upload._replace(problem=TOO_LONG)
+    if len(data) > limit:
+        return upload._replace(problem=f"the file has more than {limit} bytes" if is_metadata else TOO_LONG)
     try:
         source = decode(data, upload.path)
     except ValueError as error:
         return upload._replace(problem=str(error))
-    if len(source) > MAX_CHARACTERS:
+    if len(source) > MAX_CHARACTERS and not is_metadata:
         return upload._replace(problem=TOO_LONG)
     return upload._replace(source=source)
 

@@ -6,7 +6,9 @@ from collections.abc import Iterable, Mapping
 from io import TextIOWrapper
 from pathlib import Path
 
+from raftkv import __version__
 from raftkv.classroom.exercise import lessons
+from raftkv.classroom.grading.decisions import late_warnings, open_cases, with_decisions
 from raftkv.classroom.grading.formats import FILES, FORMATS, by_student, feedback, html
 from raftkv.classroom.grading.gradebooks import SYSTEMS, Gradebook, Target
 from raftkv.classroom.grading.judge import (
@@ -20,18 +22,26 @@ from raftkv.classroom.grading.judge import (
 )
 from raftkv.classroom.grading.review import printable
 from raftkv.classroom.grading.roster import Student, file_warnings, find_students, hand_out, read_class
+from raftkv.classroom.grading.supervisor import has_kernel_sandbox
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_stderr
 from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
 from raftkv.lab.outputs import check_result_directory, make_result_directory
-from raftkv.platform import require_unix
+from raftkv.platform import console, require_unix
 lazy from raftkv.classroom.grading.autograder import SALT_VARIABLE, Settings
 lazy from raftkv.classroom.grading.kit import NEXT_STEP, write_kit
 lazy from raftkv.classroom.project.stages import STAGES
 lazy from raftkv.cli.course.project import parse_stages
 
 FEEDBACK_DIRECTORY = "feedback"
+OPEN_CASES = "open-cases.csv"
+RECORD = "command.txt"
+
+NO_KERNEL_SANDBOX = (
+    "this system does not let the kernel confine the answers (seccomp), so a determined student can escape "
+    "the sandbox; grade in a disposable container or virtual machine"
+)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -45,6 +55,10 @@ def run(arguments: argparse.Namespace) -> int:
     if arguments.hand_out:
         print(hand_out(find_students(source, roster), arguments.salt), end="")
         return Exit.OK
+    return _grade(source, roster, arguments)
+
+
+def _grade(source: Path, roster: Path | None, arguments: argparse.Namespace) -> int:
     require_unix("the sandbox of grade")
     _check_scale(arguments)
     if arguments.into:
@@ -54,22 +68,31 @@ def run(arguments: argparse.Namespace) -> int:
         source, roster, single=arguments.single, name_absent=not is_import
     )
     exercises = _exercises(arguments.exercise, students)
+    points = _points(arguments, exercises) if exercises else {}
+    maximums = {number: points.get(number) or points_of(lessons()[number]) for number in exercises}
+    if arguments.decisions and exercises:
+        students = with_decisions(Path(arguments.decisions), students, maximums)
     warnings = _warn([*unmatched, *(line for one in students for line in file_warnings(one, exercises))])
     if not exercises:
         names = " ".join(f"{lessons()[number].name}.py" for number in can_be_graded())
         raise ConfigError(f"no submission has a file that can be graded; expected one of: {names}")
-    points = _points(arguments, exercises)
-    maximum = total(points.get(number) or points_of(lessons()[number]) for number in exercises)
-    gradebook, note = None, ""
+    gradebook, note, maximum = None, "", total(maximums.values())
     if not arguments.exercise and len(exercises) > 1:
         note = _what_counts(exercises, maximum)
+        if is_import:  # one student's further answer would lower everybody's percentage
+            raise ConfigError(
+                f"--out {arguments.out} needs --exercise with the exercises that are due; "
+                f"these were handed in: {','.join(map(str, exercises))}"
+            )
         print_stderr(note)
     if is_import:
-        target = Target(arguments.assignment, exercises, maximum, arguments.scale, bool(arguments.exercise))
+        target = Target(arguments.assignment, exercises, maximum, arguments.scale)
         gradebook = Gradebook(arguments.out, students, target)
         warnings += _warn(gradebook.warnings)
+    if not has_kernel_sandbox():
+        warnings += _warn([NO_KERNEL_SANDBOX])
     grades = _grade_with_progress(students, exercises, arguments)
-    warnings += _warn([*stop_warnings(grades), *twist_warnings(grades)])
+    warnings += _warn([*stop_warnings(grades), *twist_warnings(grades), *late_warnings(grades)])
     texts = {name: write(grades, single=single) for name, write in FORMATS.items()}
     if gradebook is not None:
         sums = {student.id: total(one.points for one in own) for student, own in by_student(grades)}
@@ -78,9 +101,24 @@ def run(arguments: argparse.Namespace) -> int:
         texts[arguments.out] = gradebook.text(sums)
     texts["html"] = html(grades, single=single, warnings=warnings, note=note)
     if arguments.into:
-        _write_all(Path(arguments.into), texts, feedback(grades))
+        files = {FILES.get(name, f"{name}.csv"): text for name, text in texts.items()}
+        files |= {OPEN_CASES: open_cases(grades), RECORD: _record(arguments, maximums)}
+        files |= {f"{FEEDBACK_DIRECTORY}/{name}": text for name, text in feedback(grades).items()}
+        _write_all(Path(arguments.into), files)
     print(texts[arguments.out], end="")
     return Exit.OK
+
+
+def _record(arguments: argparse.Namespace, maximums: Mapping[int, float]) -> str:
+    """Return how to repeat this grading: the command without its salt, and the versions."""
+    words = ["raftkv", "grade", arguments.directory, "--exercise", ",".join(map(str, maximums))]
+    words += ["--points", ",".join(f"{number}={total([points])}" for number, points in maximums.items())]
+    for name in ("roster", "decisions", "out", *(["assignment"] if arguments.out in SYSTEMS else [])):
+        words += [f"--{name}", value] if (value := getattr(arguments, name)) else []
+    words += [f"--{name}" for name in ("single", "partial", "scale") if getattr(arguments, name)]
+    salt = "Add the same --salt, which is not recorded." if arguments.salt else "It had no --salt."
+    versions = f"raftkv {__version__} on Python {sys.version.split()[0]}"
+    return f"# Graded with {versions}, by this command. {salt}\n{console.join(words)}\n"
 
 
 def _check_scale(arguments: argparse.Namespace) -> None:
@@ -142,8 +180,10 @@ def _write_kit(directory: Path, arguments: argparse.Namespace) -> int:
         raise ConfigError("--kit needs either --exercise or --project")
     if (arguments.build or arguments.stage) and not arguments.project:
         raise ConfigError("--build and --stage need --project")
-    if arguments.roster or arguments.hand_out or arguments.into:
-        raise ConfigError("a kit grades one submission at a time, without --roster, --hand-out or --into")
+    if arguments.roster or arguments.hand_out or arguments.into or arguments.decisions:
+        raise ConfigError(
+            "a kit grades one submission at a time, without --roster, --hand-out, --decisions or --into"
+        )
     if arguments.salt and arguments.kit == "classroom":
         raise ConfigError(
             f"students could read a salt in the kit; set the Actions secret {SALT_VARIABLE} instead"
@@ -175,15 +215,12 @@ def _warn(warnings: Iterable[str]) -> list[str]:
     return lines
 
 
-def _write_all(directory: Path, texts: Mapping[str, str], feedback_files: Mapping[str, str]) -> None:
-    """Write the chosen format, all that need no special roster, and the feedback into a directory."""
+def _write_all(directory: Path, files: Mapping[str, str]) -> None:
     make_result_directory(directory, "--into")
     try:
         (directory / FEEDBACK_DIRECTORY).mkdir()
-        for name, text in feedback_files.items():
-            (directory / FEEDBACK_DIRECTORY / name).write_text(text, encoding="utf-8")
-        for name, text in texts.items():
-            (directory / FILES.get(name, f"{name}.csv")).write_text(text, encoding="utf-8")
+        for name, text in files.items():
+            (directory / name).write_text(text, encoding="utf-8", errors="surrogateescape")
     except OSError as error:
         raise ConfigError(f"cannot write to {directory}: {error.strerror}") from None
 

@@ -144,14 +144,17 @@ def _add_grade(subparsers: Any) -> None:
     add(
         "directory",
         metavar="DIR",
-        help="directory or zip archive: a directory for each student, a bulk download from Canvas or Moodle, "
-        "or one student's answers; or a single answer's file; with --kit, the directory to write",
+        help="directory or zip archive: a directory for each student, a download from Canvas, Moodle or "
+        "Gradescope, or one student's answers; or a single answer's file; "
+        "with --kit, the directory to write",
     )
     students = parser.add_mutually_exclusive_group()
     text = "the students, as CSV: your own list, or an export from Canvas or Moodle"
     students.add_argument("--roster", metavar="FILE", help=text)
     text = "treat DIR as one student's submission, even if it has subdirectories"
     students.add_argument("--single", action="store_true", help=text)
+    text = "your own points and comments, as CSV with the columns student, exercise, points and comment"
+    add("--decisions", metavar="FILE", help=text)
     text = "print a roster that assigns each student a twist of exercise 14, instead of grading"
     add("--hand-out", action="store_true", help=text)
     add(
@@ -169,7 +172,7 @@ def _add_grade(subparsers: Any) -> None:
     add(
         "--into",
         metavar="DIR",
-        help="also write each format, and a feedback file for each student, to this new directory; "
+        help="also write each format, the open cases and each student's feedback to this new directory; "
         "canvas or moodle only if --out names it",
     )
     add(

@@ -655,14 +655,20 @@ def test_only_a_directory_that_can_be_a_username_is_imported_as_one(directory, u
     [
         ({f"bert/{VOTE}": ""}, [], "exercises 0, 2, with 6 points"),
         ({}, [], ""),
-        ({f"bert/{VOTE}": ""}, ["--scale", "--exercise", "0,2"], ""),
+        ({f"bert/{VOTE}": ""}, ["--out", "canvas", "--scale", "--exercise", "0,2"], ""),
     ],
 )
 def test_the_exercises_that_count_are_named(other, flags, line, graded, tmp_path):
-    flags = ["--out", "canvas", "--assignment", "Raft", "--into", str(tmp_path / "out"), *flags]
+    flags = ["--assignment", "Raft", "--into", str(tmp_path / "out"), *flags]
     _, errors = graded(ANNA | other, CANVAS, *flags)
     for text in (errors, (tmp_path / "out/class.html").read_text(encoding="utf-8")):
         assert re.findall("counts: (.*) in total", text) == ([line] if line else [])
+
+
+@pytest.mark.parametrize("system", ["canvas", "moodle"])
+def test_an_import_of_several_exercises_needs_their_numbers(system, graded):
+    _, errors = graded(ANNA | {f"bert/{VOTE}": ""}, CANVAS, "--out", system, code=2)
+    assert "needs --exercise" in errors and "handed in: 0,2" in errors
 
 
 def test_a_moodle_download_alone_gives_a_worksheet(graded):

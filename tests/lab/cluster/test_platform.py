@@ -191,6 +191,7 @@ def setrlimit(limit, values):
     real_setrlimit(limit, values)
 resource.setrlimit = setrlimit
 sandbox.confinement.restrict_system_calls = lambda: None  # seccomp would forbid reading the limits
+sandbox.limits.address_space = lambda: 0
 {before}
 sandbox.lock(print)
 names = "AS", "DATA", "CPU", "NOFILE"

@@ -1,0 +1,132 @@
+"""The teacher's decisions: how their file is read, and where their points and comments show."""
+
+import csv
+import json
+import shlex
+from io import StringIO
+from pathlib import Path
+
+import pytest
+
+from raftkv import __version__
+from raftkv.classroom.grading.decisions import with_decisions
+from raftkv.classroom.grading.roster import read_class
+from raftkv.cli.main import main
+from raftkv.errors import ConfigError
+from tests.classroom.grading.test_submissions import TAPE, write
+
+ROSTER = """\
+Student,ID,SIS Login ID,Section,Raft (7)
+Points Possible,,,,2
+"Adler, Anna",1001,anna,A,
+"Brown, Bert",1002,bert,A,
+"Clark, Cleo",1003,cleo,A,
+"Clark, Cleo",1004,cc2,A,
+"""
+HEADER = "student,exercise,points,comment\n"
+
+
+def decided(tmp_path, content):
+    """Return the points and the comment of each decision in a file."""
+    students = read_class(*write(tmp_path, {"anna/ex00_tape.py": TAPE}, ROSTER)).students
+    file = tmp_path / "decisions.csv"
+    file.write_bytes(content if isinstance(content, bytes) else content.encode())
+    found = with_decisions(file, students, {0: 2, 2: 4})
+    return {(one.id, number): row[:2] for one in found for number, row in one.decisions.items()}
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        f'{HEADER}bert,2,2.5,"Früh, gut"\n',
+        f"{HEADER}bert,2,2.5,Früh, gut\n,,,\n",
+        f'{HEADER}bert,2,"2,50","Früh,\n gut",,\n',
+        "Student;Exercise;Points;Comment\r\nBERT;2,0;2,5;Früh, gut\r\n".encode("cp1252"),
+        "student\texercise\tpoints\tcomment\nBert Brown\tex02_vote.py\t2.5\tFrüh, gut".encode("utf-16"),
+        f'\ufeffsep=,\nWeek 3: decisions\n\n{HEADER}1002, exercise 2, 2.5, "Früh, gut"\n',
+        'comment,name,points,exercise,login\n"Früh, gut",Bert,2.5,02,bert\n',
+        "student,exercise,points,comment,reason\nbert,2,2.5,Früh, gut,late\n",
+    ],
+)
+def test_the_file_is_read_as_people_save_it(tmp_path, content):
+    assert decided(tmp_path, content) == {("bert", 2): (2.5, "Früh, gut")}
+
+
+def test_points_and_comments_are_each_optional(tmp_path):
+    found = decided(tmp_path, f"{HEADER}bert,2,,It stands.\nbert,0,0\nanna,2,4,\n")
+    assert found == {("bert", 2): (None, "It stands."), ("bert", 0): (0, ""), ("anna", 2): (4, "")}
+
+
+@pytest.mark.parametrize(
+    ("rows", "message"),
+    [
+        ("dora,2,1", "line 2: there is no student 'dora'"),
+        (",2,1", "line 2: there is no student ''"),
+        ("Cleo Clark,2,1", "line 2: 'Cleo Clark' could be cleo, cc2"),
+        ("bert,3,1", "line 2: the exercise '3' is not one of those graded, which are: 0, 2"),
+        ("bert,2.5,1", "line 2: the exercise '2.5'"),
+        ("bert,2,1\n\n1002,02,", "lines 2 and 4 both have exercise 2 of bert"),
+        *(
+            (f"bert,2,{text}", "line 2: .* from 0 to 4")
+            for text in ("4.01", "-1", "nan", "50%", "1.000", "3/4")
+        ),
+        ("bert,2,2,5", "line 2: if 2,5 is one number, write 2.5"),
+        ('bert,2,1,"open', "line 2: a closing quote is missing"),
+    ],
+)
+def test_a_wrong_row_is_refused_with_its_line(tmp_path, rows, message):
+    with pytest.raises(ConfigError, match=message):
+        decided(tmp_path, f"{HEADER}{rows}\n")
+
+
+def test_a_refused_file_leaves_no_results(tmp_path, capsys):
+    write(tmp_path, {"anna/ex00_tape.py": TAPE})
+    Path("decisions.csv").write_text("anna,0,1\n")
+    assert main(["grade", str(tmp_path / "class"), "--decisions", "decisions.csv", "--into", "out"]) == 2
+    assert "it has no header" in capsys.readouterr().err and not Path("out").exists()
+
+
+def rows_of(file):
+    return list(csv.reader(StringIO(Path(file).read_text(encoding="utf-8"))))
+
+
+def test_the_open_cases_are_filled_in_and_every_result_follows(tmp_path, capsys):
+    files = {
+        "adleranna_LATE_1001_1_ex00_tape.py": TAPE,
+        "brownbert_1002_2_ex00_tape.py": f"import a_library_of_berts\n{TAPE}",
+        "clarkcleo_1003_3_ex00_tape.py": "wrong(",
+    }
+    source, roster = write(tmp_path, files, ROSTER)
+    command = ["grade", str(source), "--roster", str(roster), "--out", "canvas", "--assignment", "Raft"]
+    assert main([*command, "--salt", "pepper", "--into", "first"]) == 0
+    assert "marks as late: anna (" in capsys.readouterr().err
+    assert [row[3] for row in rows_of("first/canvas.csv")[2:]] == ["anna", "cleo", "cc2"]
+    assert "decide: ModuleNotFoundError" in Path("first/feedback/bert.txt").read_text(encoding="utf-8")
+
+    header, anna, bert = rows_of("first/open-cases.csv")
+    anna[2:4], bert[2] = ("1.5", "<b>One day late."), "2"
+    with Path("decisions.csv").open("w", newline="") as file:
+        csv.writer(file).writerows(
+            [header, anna, bert, ["cleo", 0, "", "It stands."], ["cc2", 0, 1, "On paper."]]
+        )
+    before = Path("decisions.csv").read_bytes()
+    versions, recorded = Path("first/command.txt").read_text(encoding="utf-8").splitlines()
+    assert __version__ in versions and "pepper" not in versions + recorded
+    again = [*shlex.split(recorded)[1:], "--salt", "pepper", "--decisions", "decisions.csv"]
+    assert main([*again, "--into", "final"]) == 0
+    assert (capsys.readouterr().err, Path("decisions.csv").read_bytes()) == ("", before)
+
+    def result(name):
+        return Path("final", name).read_text(encoding="utf-8")
+
+    points = {"anna": "1.5", "bert": "2", "cleo": "0", "cc2": "1"}
+    assert {row[3]: row[-1] for row in rows_of("final/canvas.csv")[2:]} == points
+    assert {row[0]: row[-1] for row in rows_of("final/grades.csv")[1:]} == points
+    assert {name: str(one["score"]) for name, one in json.loads(result("gradescope.json")).items()} == points
+    assert rows_of("final/open-cases.csv") == [header]
+    assert "1.5 of 2" in result("feedback/anna.txt") and "<b>One day late." in result("feedback/anna.txt")
+    assert "It stands." in result("feedback/cleo.txt") and "SyntaxError" in result("feedback/cleo.txt")
+    assert "has to decide" not in result("feedback/bert.txt") and "<error" not in result("junit.xml")
+    page = result("class.html")
+    assert page.count("by your decision</strong>") == 3 and "&lt;b&gt;One day late." in page
+    assert "1 of 4 right" in result("projector.html") and "One day" not in result("projector.html")
