@@ -198,7 +198,7 @@ names = "AS", "DATA", "CPU", "NOFILE"
 write(1, json.dumps([resource.getrlimit(getattr(resource, "RLIMIT_" + name))[1] for name in names]).encode())
 """
 MIB = 1 << 20
-UNLIMITED = -1
+UNLIMITED = resource.RLIM_INFINITY
 
 
 @pytest.mark.parametrize(
