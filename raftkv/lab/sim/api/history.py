@@ -76,7 +76,7 @@ class History:
         previous = self.revisions[revision - 1].get(key)
         if kv is None:
             return Event(EventType.DELETE, KeyValue(key, mod_revision=revision), previous)
-        return Event(EventType.PUT, kv, previous)
+        return Event(EventType.PUT, kv, previous if kv.version > 1 else None)
 
     def _apply(self, entry: Entry) -> State:
         """Return the state after an entry."""

@@ -223,7 +223,12 @@ class VersionTable:
         return versions[index : min(index + limit, bisect_right(versions, self._visible, key=revision_of))]
 
     def before(self, version: Version) -> Version | None:
-        """Return the version that ``version`` replaced, if any."""
+        """Return the version that ``version`` replaced, if any.
+
+        One that creates its key replaces nothing, even if the same txn has deleted the key first.
+        """
+        if version[VERSION] == 1:
+            return None
         entry = self.entries.get(version[KEY])
         return None if entry is None else visible_at(entry, version[MOD] - 1)
 

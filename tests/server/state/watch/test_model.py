@@ -163,7 +163,8 @@ class World:
         """Check the previous values in a reply to a synced watcher."""
         for version in changes.versions:
             older = [one for one in self.changes if one[KEY] == version[KEY] and one[MOD] < version[MOD]]
-            expected = older[-1] if watcher.prev_kv and older and older[-1][VERSION] else None
+            replaces = older and older[-1][VERSION] and version[VERSION] != 1
+            expected = older[-1] if watcher.prev_kv and replaces else None
             found = changes.previous.get(id(version))
             was_pinned = not self.replaced and version[MOD] > watcher.start_revision
             may_be_gone = version[MOD] <= self.member.store.compact_revision and not was_pinned
