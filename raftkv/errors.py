@@ -102,7 +102,7 @@ class NotCaughtUp(ProposalDropped):
 
 
 class BackupNotCaughtUp(NotCaughtUp):
-    """This member gives no backup yet, because its state may lack acknowledged writes."""
+    """This member gives no backup, because its state may lack acknowledged writes."""
 
 
 class NotCapable(ProposalDropped):

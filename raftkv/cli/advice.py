@@ -34,6 +34,7 @@ _ADVICE_BY_MESSAGE = (
     ("root user does not exist", "create that user first:{root}"),
     ("no leader|leader changed", "check which members are running and connected:{status}"),
     ("request timed out|deadline exceeded", "a majority of the members may be down or partitioned:{status}"),
+    ("caught up with a leader yet$", "give another member in --endpoints, or read this one's log:{wal}"),
     ("future revision", "that revision does not exist yet; `get -w fields` shows the current revision"),
     ("database space exceeded", "free space:{free_space}"),
     ("corrupt cluster", "the members' data differs: remove the outlier that this shows:{hashkv}"),
@@ -46,6 +47,7 @@ _SUGGESTED_COMMANDS = {
     "status": ["endpoint status --cluster -w table"],
     "free_space": ["compaction REVISION", "defrag --cluster", "alarm disarm"],
     "hashkv": ["endpoint hashkv --cluster"],
+    "wal": ["wal dump DIR"],
     "root": ["user add root"],
 }
 
@@ -95,7 +97,8 @@ def _cluster_state(error: Exception, arguments: argparse.Namespace) -> str:
     # Without given endpoints, the request has avoided the minority, so that is not the reason.
     is_routed = not given_endpoints(arguments)
     state = explain_failure(layout, () if is_routed else asked)
-    return f"{state}\n{advice_for(error)}" if state and exit_for(error) is Exit.UNKNOWN else state
+    needs_advice = exit_for(error) is Exit.UNKNOWN or type(error).__name__ == "CatchingUp"
+    return f"{state}\n{advice_for(error)}" if state and needs_advice else state
 
 
 def advice_for(error: Exception) -> str:

@@ -323,17 +323,25 @@ class SyncClient:
         return self.write(f"/v3/cluster/member/{verb}", body)
 
     def backup(self, write: Callable[[bytes], object], *, etcd_format: bool = False) -> int:
-        """Pass a backup from the first reachable endpoint to ``write`` in chunks, and return its size.
+        """Pass a backup to ``write`` in chunks, from the first endpoint that gives one. Return its size.
 
         The last chunk is the verified SHA-256 of the others. Raises WrongAnswer if the stream is truncated or
         corrupt.
         """
         path = "/v3/maintenance/snapshot" + ("?format=etcd" if etcd_format else "")
-        call = self._call(repeatable=True)
+        call, has_written = self._call(repeatable=True), False
+
+        def write_chunk(chunk: bytes) -> None:
+            nonlocal has_written
+            has_written = True
+            write(chunk)
+
         while True:
             try:
-                return _repeated_after_login(lambda: self._backup(call.endpoint, path, write))
-            except Unreachable as error:  # other errors may occur after chunks were written
+                return _repeated_after_login(lambda: self._backup(call.endpoint, path, write_chunk))
+            except RaftKvError as error:
+                if has_written:
+                    raise
                 call.after(error, 0.0)
 
     def _backup(self, endpoint: Endpoint, path: str, write: Callable[[bytes], object]) -> int:

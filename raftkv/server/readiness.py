@@ -4,8 +4,8 @@ As in etcd, a member is ready once it has caught up with a leader that has a maj
 shows its name and client URLs. The cluster must also have recorded its data directory: only then does its
 vote count, and can a learner be promoted.
 
-Unlike etcd, a member accepts clients earlier, so that its status and serializable reads are available without
-a majority. ``api/gate.py`` says what it serves until it has caught up.
+Unlike etcd, a member accepts clients earlier, so that its status is available without a majority. The read
+barrier here opens the gate (``api/gate.py``) for all other requests, unless one of them has done so.
 """
 
 import asyncio

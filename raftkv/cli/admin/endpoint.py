@@ -3,6 +3,7 @@
 import argparse
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Any
 
 from raftkv.cli.connection import connect, endpoints
@@ -10,6 +11,7 @@ from raftkv.cli.encoding import revision_of, to_base64
 from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.output import Summary, error_text, format_size, plain, print_result, print_stderr
 from raftkv.client import Refused
+from raftkv.client.errors import CatchingUp
 from raftkv.errors import RaftKvError
 
 Response = dict[str, Any]
@@ -25,7 +27,14 @@ def urls_of(arguments: argparse.Namespace) -> list[str]:
     """
     if not arguments.cluster:
         return endpoints(arguments)
-    members = connect(arguments, serializable=True).members(serializable=True)
+    try:
+        members = connect(arguments, serializable=True).members(serializable=True)
+    except CatchingUp:  # it has started without a majority, and lists the members only in its own status
+        for asked in endpoints(arguments):
+            with suppress(RaftKvError, KeyError):
+                members = connect(arguments, [asked]).get_json("/raftkv/v1/status")["members"]
+                return [url for member in members for url in member["client_urls"]]
+        raise
     return [url for member in members for url in member.get("clientURLs", [])]
 
 

@@ -17,6 +17,7 @@ from raftkv.client.credentials import Credentials
 from raftkv.client.responses import AUTHENTICATE
 from raftkv.errors import RaftKvError
 from raftkv.lab.cluster import Layout, LocalCluster, advice
+from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.quorum import explain_failure
 from raftkv.lab.cluster.raft_logs import CATCHING_UP, NO_ANSWER, MemberLog, fetch_logs, leader_of
 from raftkv.lab.cluster.routing import serving_first
@@ -73,7 +74,10 @@ def _error(layout: Layout, logs: Sequence[MemberLog]) -> RaftKvError:
             return RaftKvError(f"{log.name}: {log.problem}")
     problems = "; ".join(f"{log.name}: {log.problem}" for log in logs)
     reason = advice.for_stopped_cluster(layout) or explain_failure(layout, [log.name for log in logs])
-    return LogUnavailable("\n  ".join([problems, *reason.splitlines()]))
+    lines = [problems, *reason.splitlines()]
+    if behind := [log.name for log in logs if log.problem == CATCHING_UP]:
+        lines.append(f"to read the log on the disk of {behind[0]}: {command_hint(f'wal dump {behind[0]}')}")
+    return LogUnavailable("\n  ".join(lines))
 
 
 def _as_json(logs: Sequence[MemberLog], indexes: range) -> dict[str, Any]:

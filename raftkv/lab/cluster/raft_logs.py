@@ -107,7 +107,8 @@ def _with_entries(log: MemberLog, client: SyncClient, wanted: set[range]) -> Mem
 def _get(client: SyncClient, path: str) -> dict[str, Any]:
     answer = client.get_json(path)
     if "error" in answer:
-        raise RaftKvError(CATCHING_UP if answer["error"] == NOT_CAUGHT_UP else str(answer["error"]))
+        text = str(answer["error"])
+        raise RaftKvError(CATCHING_UP if text.startswith(NOT_CAUGHT_UP) else text)
     return answer
 
 

@@ -175,28 +175,24 @@ class ListedMember(NamedTuple):
 
 def fetch_member_list(asked: Sequence[MemberPlace], timeout: float) -> list[ListedMember]:
     """Return the members as the first of ``asked`` that answers knows them; none if nobody tells."""
-    try:
-        members = _members(asked, timeout) if asked else []
-    except RaftKvError:
-        return []
     return [
         ListedMember(
             one.get("name", ""),
             one["peerURLs"][0],
             bool(one.get("isLearner")),
-            int(one.get("ID") or one.get("id", 0)),  # a peer port has the second spelling
+            int(one.get("id", 0)),
         )
-        for one in members
+        for one in _members(asked, timeout)
     ]
 
 
 def _members(asked: Sequence[MemberPlace], timeout: float) -> list[dict[str, Any]]:
-    """Return the member list. If clients are refused, as for lack of a login, ask a peer port."""
-    client = SyncClient([member.client_url for member in asked], timeout, tls=asked[0].tls)
-    with suppress(Refused):
-        return client.members(serializable=True)
-    peers = SyncClient([member.peer_url for member in asked], timeout, tls=asked[0].peer_tls)
-    return list(json.loads(peers.get_text("/members")))
+    """Return the member list from a peer port, which needs no login and answers before a catch-up."""
+    for member in asked:
+        with suppress(RaftKvError):
+            peer = SyncClient([member.peer_url], timeout, tls=member.peer_tls)
+            return list(json.loads(peer.get_text("/members")))
+    return []
 
 
 def needs_login(asked: Sequence[MemberPlace], timeout: float = 2.0) -> bool:

@@ -38,6 +38,8 @@ from raftkv.server.runtime.metrics import Traffic
 
 METRICS_PATH = "/metrics"
 
+READ_THE_WAL = ". To read the log on its disk, run: raftkv wal dump DIR"
+
 _SAFE_IN_PATH = "/:@!$&'()*+,;=~-._"
 
 
@@ -171,29 +173,30 @@ class Router:
                 rejection = await self._reject_unless_root(request, is_gated=is_gated)
             if rejection is not None:
                 return rejection
-            still_authorized.set(partial(self._is_root, self._json.options_of(request)))
+            still_authorized.set(partial(self._is_root, self._json.options_of(request), is_gated=is_gated))
         return await _serve_get(request, target, self._endpoints.get(target.path))
 
     async def _reject_unless_root(self, request: web.BaseRequest, *, is_gated: bool) -> web.Response | None:
         """Return an error response if auth is on and the caller is not root: these endpoints show data."""
         try:
-            if is_gated and not gate.shows_log(self._node):
-                await gate.wait(self._node, is_repeated=True)
+            if is_gated:
+                await gate.wait_for_log(self._node)
             options = await self._routes.wait_for_token(self._json.options_of(request))
             self._check_root(options, is_gated=is_gated)
         except (RaftKvError, TimeoutError) as error:
             status = self._routes.calls.reject(error)
-            return error_response(status.http, status.text)
+            advice = READ_THE_WAL if isinstance(error, NotCaughtUp) else ""
+            return error_response(status.http, status.text + advice)
         return None
 
-    def _check_root(self, options: CallOptions, *, is_gated: bool = True) -> None:
+    def _check_root(self, options: CallOptions, *, is_gated: bool) -> None:
         if is_gated and not gate.shows_log(self._node):
             raise NotCaughtUp
         self._node.machine.auth.check_root(self._routes.principal_of(options.token, options.name))
 
-    def _is_root(self, options: CallOptions) -> bool:
+    def _is_root(self, options: CallOptions, *, is_gated: bool) -> bool:
         try:
-            self._check_root(options)
+            self._check_root(options, is_gated=is_gated)
         except (RequestError, NotCaughtUp):
             return False
         return True

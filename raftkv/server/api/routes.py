@@ -189,7 +189,7 @@ class Routes:
     def _needs_no_check(self, options: CallOptions) -> bool:
         """Return whether ``_begin`` would pass a read that can share a barrier straight to its service."""
         node = self._node
-        if node.machine.auth.enabled or node.is_learner or not gate.admits(node, RangeRequest, options.token):
+        if node.machine.auth.enabled or node.is_learner or not gate.admits(node, RangeRequest):
             return False
         if options.needs_leader and not node.has_leader:
             return False
@@ -205,7 +205,7 @@ class Routes:
         This is deliberately not a coroutine: each coroutine in the chain costs time whenever the call
         suspends and resumes.
         """
-        if not gate.admits(self._node, route.request, options.token):
+        if not gate.admits(self._node, route.request):
             return self._answer_once_caught_up(route, message, options)
         if self._node.machine.auth.enabled and not isinstance(message, NEEDS_NO_TOKEN):
             return self._answer_user(route, message, options)

@@ -12,14 +12,7 @@ from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import asdict, dataclass
 from typing import Any, NamedTuple
 
-from raftkv.errors import (
-    NodeStopped,
-    NoLeader,
-    NotCaughtUp,
-    PeerUnavailable,
-    RequestError,
-    RequestTimedOut,
-)
+from raftkv.errors import NodeStopped, NoLeader, PeerUnavailable, RequestError, RequestTimedOut
 from raftkv.raft import (
     NO_NODE,
     Change,
@@ -146,7 +139,7 @@ class Node:
         self.tokens = tokens or SimpleTokens(self.machine, config.auth_token_ttl, loop.time, last_index)
         self._wake = asyncio.Event()
         self._stopping = False
-        self.catch_up = CatchUp(core, self.machine, on_users=lambda: self.streams.end_all(NotCaughtUp()))
+        self.catch_up = CatchUp(core, self.machine)
         self._recovered, self._recovered_index = asyncio.Event(), core.status().commit_index
         context = NodeContext(
             config=config,
@@ -590,12 +583,7 @@ class Node:
         introduction = Introduction(self.wal.storage_id, identity.started, self.wal.last_index)
         alone = cluster_id([member_id(config.initial_advertise_peer_urls, config.initial_cluster_token)])
         self.peer_gate = PeerGate(
-            introduction,
-            core,
-            self._voting,
-            self.catch_up,
-            context.emit,
-            began_alone=self.cluster_id == alone,
+            introduction, core, self._voting, context.emit, began_alone=self.cluster_id == alone
         )
         self._peers = Peers(
             context,

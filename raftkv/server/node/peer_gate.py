@@ -17,7 +17,7 @@ from raftkv.errors import MemberRefused, MemberReplaced
 from raftkv.raft import NO_NODE, Consensus, Message, PeerEvent
 from raftkv.raft.messages import PreVoteReply, RequestVoteReply
 from raftkv.raft.quorum import is_majority
-from raftkv.server.node.transport import REJOIN, Introduction, KnownUsers, Refusal
+from raftkv.server.node.transport import REJOIN, Introduction, Refusal
 from raftkv.server.node.voting import VotingRule
 from raftkv.trace import Emit, PeerLostEntries, VoteNotCounted
 
@@ -43,13 +43,11 @@ class PeerGate:
         introduction: Introduction,
         core: Consensus,
         rule: VotingRule,
-        users: KnownUsers,
         emit: Emit,
         *,
         began_alone: bool,
     ) -> None:
         self.introduction = introduction
-        self.users = users
         self._member_id = core.status().node_id
         self._core = core
         self._rule = rule

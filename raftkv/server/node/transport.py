@@ -59,21 +59,10 @@ class Refusal(NamedTuple):
     is_wrong_storage: bool
 
 
-class KnownUsers(Protocol):
-    """Whether the cluster has users, which a member that starts hears from a peer before any log entry."""
-
-    def knows_of_users(self) -> bool:
-        """Return whether this member's state or log has a user."""
-
-    def peer_may_know_of_users(self) -> None:
-        """Report that a connecting peer has not ruled out users."""
-
-
 class Handshake(Protocol):
     """The checks that a node makes when a stream is opened. No method blocks or raises."""
 
     introduction: Introduction
-    users: KnownUsers
 
     def check_storage(self, peer: int, storage_id: int) -> str:
         """Return the reason to reject streams to and from a peer with this storage id; "" to accept them."""

@@ -91,7 +91,6 @@ class TransportContext(NamedTuple):
             target_storage_id=handshake.recorded_storage(target),
             target_name=fingerprint(target_name),
             token=fingerprint(self.token),
-            has_no_users=not handshake.users.knows_of_users(),
         )
 
     def admit(self, source: int, receiver: Receiver | None, *allowed: PeerAccess) -> Receiver:

@@ -35,7 +35,6 @@ LAST_INDEX_HEADER: Final = "Raftkv-Last-Index"
 TARGET_STORAGE_HEADER: Final = "Raftkv-Target-Storage-Id"
 TARGET_NAME_HEADER: Final = "Raftkv-Target-Name"
 TOKEN_HEADER: Final = "Raftkv-Token"  # noqa: S105 - a header's name
-NO_USERS_HEADER: Final = "Raftkv-No-Users"
 OTHER_CLUSTER_HEADER: Final = "Raftkv-Other-Cluster"
 """In the refusal of a stream: 1 if the cause is that the two members belong to different clusters, else 0."""
 
@@ -97,8 +96,7 @@ class Hello(NamedTuple):
     ``urls`` are the source's peer URLs, for a target that does not know them yet. ``level`` is the source's
     feature level. ``target_storage_id`` is the storage id that the source has recorded for the target.
     ``target_name`` and ``token`` are fingerprints of the target's name and of the source's
-    ``--initial-cluster-token``. ``has_no_users`` says that the source's state and log have no user. These
-    four and the ``introduction`` are sent for streams only.
+    ``--initial-cluster-token``. These three and the ``introduction`` are sent for streams only.
     """
 
     cluster_id: int
@@ -112,7 +110,6 @@ class Hello(NamedTuple):
     target_storage_id: int = 0
     target_name: int = 0
     token: int = 0
-    has_no_users: bool = False
 
     def is_meant_for(self, member_id: int, name: str, token: str) -> bool:
         """Return whether a member of another cluster with this id and these flags may be the target, wiped.
@@ -135,7 +132,6 @@ class Hello(NamedTuple):
             VERSION_HEADER: self.version,
             LEVEL_HEADER: str(self.level),
             **({URLS_HEADER: ",".join(self.urls)} if self.urls else {}),
-            **({NO_USERS_HEADER: "1"} if self.has_no_users else {}),
             **{name: f"{number:x}" for name, number in optional if number},
         }
 
@@ -162,7 +158,6 @@ def read_hello(headers: Mapping[str, str]) -> Hello:
         target_storage_id=target_storage_id,
         target_name=target_name,
         token=token,
-        has_no_users=NO_USERS_HEADER in headers,
     )
 
 

@@ -201,8 +201,6 @@ class PeerServer:
         response.force_close()
         if (previous := self._streams.get(hello.source)) is not None:
             previous.cancel()  # now: it must deliver nothing after the new stream is announced
-        if not hello.has_no_users:
-            receiver.handshake.users.peer_may_know_of_users()
         receiver.stream_opened(hello.source, hello.introduction)
         await response.prepare(request)  # now the peer may send
         if close_reason := await self._serve_stream(frames, hello):

@@ -150,11 +150,8 @@ class OpenStreams:
         self._is_stopped = True
         while self._waits:
             self._waits.popitem()[0].reschedule(0.0)
-        self.end_all(NodeStopped("the member is stopping"))
-
-    def end_all(self, error: RaftKvError) -> None:
-        """End the streams that do not end by themselves."""
-        self._end([end for end, stream in self._streams.items() if not stream.is_finite], error)
+        endless = [end for end, stream in self._streams.items() if not stream.is_finite]
+        self._end(endless, NodeStopped("the member is stopping"))
 
     def _end(self, streams: list[End], error: RaftKvError) -> None:
         for end in streams:

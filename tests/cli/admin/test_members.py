@@ -130,6 +130,7 @@ def test_a_member_that_has_not_caught_up_is_explained(json_member, capsys):
     text = "raftkv: this member has not caught up with a leader yet"
     server = json_member({"code": 14, "message": text, "error": text}, 503)
     assert main(["member", "list", "--endpoint", server.url, "--command-timeout", "1s"]) == Exit.NO_LEADER
-    error, advice = capsys.readouterr().err.splitlines()
+    error, advice = capsys.readouterr().err.split("\n", 1)
     assert error == text
     assert "another member" in advice
+    assert "wal dump" in advice

@@ -15,6 +15,7 @@ from raftkv.cli.exits import Exit
 from raftkv.cli.main import main
 from raftkv.cli.output import format_size
 from raftkv.client import NoAnswer, Refused, SyncClient, WrongAnswer
+from raftkv.client.errors import BACKUP_NOT_CAUGHT_UP
 from raftkv.lab.cluster.processes import wait_until
 from raftkv.server.backup_file import SEAL_BYTES, verify_backup
 from tests.cli.command import SECONDS, Command, environment
@@ -79,6 +80,25 @@ def test_failed_backup_reports_the_server_error(members: Any, status: int, body:
     with pytest.raises(Refused, match="the disk failed") as raised:
         SyncClient([members(status, body).url]).backup(lambda piece: None)
     assert raised.value.code == 13
+
+
+def unavailable(text: str) -> bytes:
+    return json.dumps({"error": {"grpc_code": 14, "http_code": 503, "message": text}}).encode()
+
+
+def test_backup_comes_from_the_next_member_if_one_refuses(members: Any) -> None:
+    pieces: list[bytes] = []
+    urls = [members(503, unavailable(BACKUP_NOT_CAUGHT_UP)).url, members(200, STREAM).url]
+    SyncClient(urls).backup(pieces.append)
+    assert b"".join(pieces) == sealed(SNAPSHOT)
+
+
+def test_backup_that_has_begun_is_not_continued_by_another_member(members: Any) -> None:
+    stopping = members(200, line(b"1") + line(b"2") + unavailable("etcdserver: server stopped"))
+    other = members(200, STREAM)
+    with pytest.raises(Refused, match="server stopped"):
+        SyncClient([stopping.url, other.url]).backup(lambda piece: None)
+    assert other.requests == []
 
 
 def test_backup_fails_when_the_member_disconnects(members: Any) -> None:

@@ -169,6 +169,18 @@ def test_several_members_are_signalled_only_if_all_names_are_valid(cluster):
 
 
 @pytest.mark.e2e
+def test_a_member_that_starts_alone_shows_its_status_and_says_how_to_read_its_log(cluster):
+    must(cluster, "kill", "1", "2", "3")
+    must(cluster, "restart", "n3")
+    for words in (["log"], ["get", "x", "--consistency", "s"]):
+        refused = cluster(*words)
+        assert refused.returncode != Exit.OK
+        assert "wal dump" in refused.stderr
+    assert "only n3 of n1, n2, n3 is running" in refused.stderr
+    assert load(cluster.root).member("n3").client_url in cluster("endpoint", "status", "--cluster").stdout
+
+
+@pytest.mark.e2e
 def test_wal_takes_a_name_unless_that_is_a_data_directory(cluster):
     assert cluster.json("wal", "dump", "n2")["member"]["name"] == "n2"
     (cluster.directory / "n2").symlink_to(cluster.root / "n3/data")

@@ -128,16 +128,18 @@ async def test_the_member_is_alive_and_says_what_it_lacks(cluster):
 
 
 @pytest.mark.parametrize("member", [1, NEW], ids=["a founder", "the new member"])
-async def test_once_it_has_caught_up_it_serves_stale_reads_without_a_quorum(cluster, member):
+async def test_once_it_has_caught_up_it_serves_stale_reads_without_a_quorum_until_it_restarts(
+    cluster, member
+):
     cluster.network.heal()
-    while cluster.node(NEW).catch_up.is_joining:  # no client asks it for anything meanwhile
-        await asyncio.sleep(0.01)
     await cluster.converged()
+    await cluster.node(member).read_barrier()
     cluster.network.isolate(member)
     assert (await ask(cluster.node(member), STALE_READ)).count == 1
     await cluster.stop(member)
     await (await cluster.start(member)).recovered()
-    assert (await ask(cluster.node(member), STALE_READ)).count == 1
+    with pytest.raises(NotCaughtUp):
+        await ask(cluster.node(member), STALE_READ)
 
 
 async def test_a_member_whose_removal_is_uncommitted_is_not_taken_for_a_new_one(tmp_path):
@@ -155,7 +157,7 @@ async def test_a_member_whose_removal_is_uncommitted_is_not_taken_for_a_new_one(
         await cluster.stop(member)
         await (await cluster.start(member)).recovered()
         assert member not in cluster.node(member).status().configuration.members
-        assert (await ask(cluster.node(member), STALE_READ)).count == 1
+        assert not cluster.node(member).catch_up.is_joining
 
 
 # ---------------------------------------------------------------- after a restart
@@ -222,8 +224,19 @@ def attempts_at(routes, method):
     return attempts
 
 
-async def test_with_users_every_call_but_status_and_health_is_refused(forgetful):
-    routes = Routes(forgetful, lambda: 0.0)
+@pytest.fixture(params=["no users", "users in its log", "users that it has missed"])
+async def lone(founders, request):
+    """A member that has restarted alone."""
+    if request.param == "users that it has missed":
+        await founders.stop(3)
+    if request.param != "no users":
+        await enable_auth(founders)
+    await founders.converged()
+    return await restart_alone(founders, 3)
+
+
+async def test_every_call_but_status_and_health_is_refused(lone):
+    routes = Routes(lone, lambda: 0.0)
     calls = {
         method.grpc_path: asyncio.gather(*attempts_at(routes, method), return_exceptions=True)
         for method in METHODS
@@ -233,23 +246,16 @@ async def test_with_users_every_call_but_status_and_health_is_refused(forgetful)
         assert all(isinstance(outcome, NotCaughtUp) for outcome in await outcomes), path
 
 
-async def test_with_users_only_the_status_is_shown(forgetful):
-    assert (await ask(forgetful, StatusRequest())).errors == ["etcdserver: no leader"]
+async def test_only_the_status_is_shown(lone):
+    assert (await ask(lone, StatusRequest())).errors == ["etcdserver: no leader"]
     for endpoint in ("status", "counters"):
-        assert await debug_status(forgetful, endpoint) == "200"
-    for endpoint in ("log", "snapshots", "snapshot", "trace", "live", "window"):
-        assert await debug_status(forgetful, endpoint) == "503"
+        assert await debug_status(lone, endpoint) == "200"
+    for endpoint in ("log", "snapshots", "snapshot", "trace"):
+        assert await debug_status(lone, endpoint) == "503"
+    async with serving(lone) as port:
+        assert b"raftkv wal dump" in (await call(port, "/raftkv/v1/log", method="GET")).body
     with pytest.raises(NotCaughtUp):
-        await ask(forgetful, STALE_READ)
-
-
-async def test_a_user_that_is_only_in_the_log_closes_the_gate(founders):
-    await founders.node(1).propose(ENABLING[0])
-    await founders.converged()
-    node = await restart_alone(founders, 3)
-    assert not node.machine.auth.users
-    with pytest.raises(NotCaughtUp):
-        await ask(node, STALE_READ)
+        await ask(lone, STALE_READ)
 
 
 async def test_calls_that_wait_are_judged_by_the_present_state(founders, forgetful):
@@ -267,16 +273,29 @@ async def test_calls_that_wait_are_judged_by_the_present_state(founders, forgetf
     assert roots_read.kvs[0].value == b"secret"
 
 
-async def test_without_users_a_lone_member_shows_its_data_but_gives_no_backup(founders):
+async def test_a_healthy_restart_is_not_noticed(founders):
+    await founders.node(1).propose(LeaseGrantRequest(600, 77))
+    await founders.stop(3)
+    await founders.node(1).propose(PutRequest(b"a", b"new"))
+    node = await founders.start(3)
+    read, revision, renewal, log_status = await asyncio.gather(
+        ask(node, STALE_READ),
+        watch_revision(node),
+        open_stream(node, LeaseKeepAliveRequest(77)),
+        debug_status(node, "log"),
+    )
+    assert (read.kvs[0].value, revision, renewal.TTL, log_status) == (b"new", 3, 600, "200")
+
+
+async def test_a_member_that_is_cut_off_gives_no_backup_but_the_others_do(founders):
+    node = founders.node(3)
+    await node.read_barrier()
+    founders.network.isolate(3)
     await founders.node(1).propose(PutRequest(b"b"))
-    await founders.converged()
-    node = await restart_alone(founders, 3)
-    assert (await ask(node, STALE_READ)).count == 1
-    assert await watch_revision(node) == 2
-    assert await debug_status(node, "log") == "200"
     with pytest.raises(BackupNotCaughtUp) as refused:
         await open_stream(node, SnapshotRequest())
     assert "snapshot save FILE --data-dir" in status_of(refused.value).text
+    assert (await open_stream(founders.node(2), SnapshotRequest())).blob
 
 
 async def test_a_backup_waits_for_a_healthy_restart(founders):
@@ -285,23 +304,6 @@ async def test_a_backup_waits_for_a_healthy_restart(founders):
     node = await founders.start(3)
     assert (await open_stream(node, SnapshotRequest())).blob
     assert node.machine.store.revision == 3
-
-
-async def test_a_member_that_missed_all_users_closes_the_gate_when_a_peer_connects(founders):
-    await founders.stop(3)
-    await enable_auth(founders)
-    node = await restart_alone(founders, 3)
-    ended = []
-    node.streams.add(ended.append)
-    assert gate.admits(node, RangeRequest)  # it cannot know
-    founders.network.cut.update({(3, 1), (3, 2)})  # it hears its peers, but cannot catch up
-    founders.network.isolated.clear()
-    while not node.has_leader:
-        await asyncio.sleep(0.01)
-    assert [type(error) for error in ended] == [NotCaughtUp]
-    assert await debug_status(node, "log") == "503"
-    with pytest.raises(NotCaughtUp):
-        await ask(node, STALE_READ)
 
 
 async def test_calls_that_wait_for_a_leader_get_nothing_from_a_member_that_missed_all_users(founders):
@@ -331,28 +333,39 @@ async def test_a_token_is_honoured_by_a_member_that_missed_all_users(founders):
     assert len((await listing).members) == 3
 
 
-async def test_without_users_a_keepalive_does_not_wait_for_the_catch_up(founders):
+@pytest.mark.parametrize("has_leader", [True, False], ids=["with a leader", "before the leader is known"])
+async def test_a_long_catch_up_sends_a_keepalive_to_another_member_but_lets_a_read_wait(founders, has_leader):
     await founders.node(1).propose(LeaseGrantRequest(600, 77))
     node = await restart_alone(founders, 3)
-    node.read_barrier = asyncio.Event().wait  # it is far behind
+    read_barrier, has_arrived = node.read_barrier, asyncio.Event()
+
+    async def far_behind():
+        await has_arrived.wait()
+        await read_barrier()
+
+    node.read_barrier = far_behind
+    if has_leader:
+        founders.network.heal()
+        await node.streams.wait_for_leader(lambda: node.has_leader)
+    read = asyncio.create_task(ask(node, STALE_READ))
     renewal = asyncio.create_task(open_stream(node, LeaseKeepAliveRequest(77)))
-    await asyncio.sleep(0.01)
+    await asyncio.sleep(0)
     founders.network.heal()
-    async with asyncio.timeout(5):
-        assert (await renewal).TTL == 600
+    with pytest.raises(NotCaughtUp):
+        await asyncio.wait_for(renewal, 60)
+    assert node.has_leader
+    has_arrived.set()
+    assert (await read).count == 1
 
 
-@pytest.mark.parametrize(("has_users", "status"), [(False, "200"), (True, "503")])
-async def test_a_new_member_shows_its_log_only_in_a_cluster_without_users(founders, has_users, status):
-    if has_users:
-        await enable_auth(founders)
+async def test_a_new_member_does_not_show_its_log(founders):
     await founders.node(1).change_members(ChangeKind.ADD_LEARNER, info(NEW, is_learner=True))
     founders.network.cut.add((NEW, 1))
     node = await founders.start(NEW)
     while not node.has_leader:
         await asyncio.sleep(0.01)
     assert node.catch_up.is_joining
-    assert await debug_status(node, "log") == status
+    assert await debug_status(node, "log") == "503"
 
 
 # ---------------------------------------------------------------- after a partition

@@ -43,7 +43,6 @@ class Network:
         self.receivers: dict[int, Receiver] = {}
         self.cut: set[tuple[int, int]] = set()
         self.isolated: set[int] = set()
-        self._greeted: set[tuple[Receiver, Receiver]] = set()
         self.levels: dict[int, int] = {}
         self.offers: list[InstallSnapshot] = []
         self.fetched: list[tuple[int, int, int]] = []
@@ -66,11 +65,6 @@ class Network:
             message = decode_message(frame)
             if isinstance(message, InstallSnapshot):
                 self.offers.append(message)
-            sender = self.receivers.get(link[0])
-            if sender is not None and (sender, receiver) not in self._greeted:
-                self._greeted.add((sender, receiver))
-                if sender.handshake.users.knows_of_users():
-                    receiver.handshake.users.peer_may_know_of_users()
             receiver.receive(message)
 
     def is_up(self, link: tuple[int, int]) -> bool:

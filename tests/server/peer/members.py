@@ -25,23 +25,11 @@ CHUNK = 1000
 UNSTARTED = MemberInfo(2, "", ("http://127.0.0.1:22380",), (), True)
 
 
-class FakeUsers:
-    def __init__(self) -> None:
-        self.are_known = self.are_reported = False
-
-    def knows_of_users(self) -> bool:
-        return self.are_known
-
-    def peer_may_know_of_users(self) -> None:
-        self.are_reported = True
-
-
 class FakeHandshake:
     """Accepts any storage id unless ``recorded`` has another one, and records refusals."""
 
     def __init__(self, changed=lambda: None) -> None:
         self.introduction = Introduction()
-        self.users = FakeUsers()
         self.recorded: dict[int, int] = {}
         self.refusals: dict[int, str] = {}
         self.is_wrong_storage = False

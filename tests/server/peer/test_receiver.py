@@ -72,16 +72,6 @@ async def test_a_peer_behind_a_proxy_connects():
         assert (await client.response_head()).startswith(TAKEN)
 
 
-@pytest.mark.parametrize(
-    "has_no_users", [True, False], ids=["without users", "with users, or of release 0.9.8"]
-)
-async def test_a_stream_reports_users_unless_it_rules_them_out(has_no_users):
-    one = Member(1)
-    async with running(one), raw_client(one) as client:
-        await client.begin(HELLO._replace(has_no_users=has_no_users))
-        assert one.handshake.users.are_reported is not has_no_users
-
-
 async def test_version_and_members_are_answered_as_etcd_does() -> None:
     one = Member(1)
     async with running(one):

@@ -91,14 +91,14 @@ def _problem_with_backup(call: ApiCall, stream: bytes, history: History) -> str 
     content, checksum = stream[:size], stream[size:]
     if size % SECTOR_BYTES or sha256(content).digest() != checksum:
         return "the backup does not end with the checksum of its sectors"
-    if not call.before:
-        return None  # a state without any entry cannot be restored
     max_padding = SECTOR_BYTES - 1
     try:
         machine = machine_in(SnapshotDecoder("backup", max_padding), content)
     except errors.RaftKvError as error:
         return f"the backup cannot be restored: {error}"
     index = machine.applied_index
+    if index < call.floor:
+        return f"the backup lacks entry {call.floor}, which was committed before the backup began"
     # The backup must be of a state that the member had between the call's arrival and its end.
     is_too_old = history.states[min(index, call.after)] not in history.between(call.before, call.after)
     if is_too_old:

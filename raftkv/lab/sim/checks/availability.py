@@ -193,7 +193,7 @@ class Availability(Listener):
             if is_freeing and node.config.quota_backend_bytes > 0:
                 is_idle = False
             alone = is_idle and self._calls_at(member) == 1
-            may_wait_at_gate = self._world.get(Starts).may_delay_reads(member.number)
+            may_wait_at_gate = self._world.get(Starts).is_catching_up(member.number)
             self._requests[stream.call] = _Request(
                 member, node, stream, kind, self._world.loop.now, alone, may_wait_at_gate
             )

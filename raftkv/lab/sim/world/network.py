@@ -24,7 +24,6 @@ from raftkv.raft import Message, PeerEvent
 from raftkv.server.node.transport import (
     Connection,
     Introduction,
-    KnownUsers,
     Receiver,
     Refusal,
     SnapshotChunk,
@@ -77,7 +76,6 @@ class SimNetwork:
         self._on_frame = on_frame
         self._receivers: dict[int, Receiver] = {}
         self._introductions: dict[int, Introduction] = {}  # of each member's latest start
-        self._users: dict[int, KnownUsers] = {}  # the same
         self._streams: dict[Link, Introduction] = {}  # the one that opened each link's current stream
         self._peers: dict[int, tuple[int, ...]] = {}
         self._cut: dict[Link, int] = {}  # how many faults have cut each link
@@ -91,7 +89,6 @@ class SimNetwork:
         """Connect a member that has just started."""
         self._receivers[member] = receiver
         self._introductions[member] = receiver.handshake.introduction
-        self._users[member] = receiver.handshake.users
         # The streams to its earlier process are gone.
         self._streams = {
             (source, target): sender for (source, target), sender in self._streams.items() if target != member
@@ -361,8 +358,6 @@ class SimNetwork:
             self.counts["refused"] += 1
             return False
         self._streams[link] = sender
-        if self._users[source].knows_of_users():
-            receiver.handshake.users.peer_may_know_of_users()
         receiver.stream_opened(source, sender)
         return True
 

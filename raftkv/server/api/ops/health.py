@@ -111,15 +111,12 @@ class HealthEndpoints:
 
         async def endpoint(request: web.BaseRequest, query: Query) -> web.Response:
             excluded = () if fixed else await self._excluded_checks(query)
+            reasons = {name: await self._checks[name]() for name in names if name not in excluded}
+            is_starting = not gate.admits(self._node, RangeRequest)
+            if is_starting and kind == "readyz" and "serializable_read" in reasons:
+                reasons["serializable_read"] = status_of(NotCaughtUp()).text  # it refuses them, but is alive
             lines, passed = [], True
-            for name in names:
-                if name in excluded:
-                    continue
-                reason = await self._checks[name]()
-                if (kind, name) == ("readyz", "serializable_read") and not gate.admits(
-                    self._node, RangeRequest
-                ):
-                    reason = status_of(NotCaughtUp()).text  # it refuses such reads, but is alive
+            for name, reason in reasons.items():
                 passed = passed and not reason
                 lines.append(f"[-]{name} failed: {reason}\n" if reason else f"[+]{name} ok\n")
                 self.checks[kind, name, not reason] += 1

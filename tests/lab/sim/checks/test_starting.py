@@ -1,14 +1,15 @@
-"""The simulator finds a member that serves from its stale state after a start, or refuses without cause."""
+"""The simulator finds a member that serves or backs up a stale state, or refuses without cause."""
 
 import pytest
 
+from raftkv.errors import NotCaughtUp
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import parse_scenario
 from raftkv.lab.sim.search.generate import PROFILES, generate_scenario
 from raftkv.lab.sim.search.patterns.overlays import COLD_START_CLIENT, ENABLING_AUTH
-from raftkv.schema.maintenance import SnapshotRequest
+from raftkv.schema.kv import RangeRequest
+from raftkv.schema.watch import WatchRequest
 from raftkv.server.api import gate
-from raftkv.server.node.catch_up import CatchUp
 from tests.lab.sim.checks.scenarios import script
 
 READ = "range key=a serializable=true"
@@ -33,22 +34,47 @@ def cold_start(request, *, users=True, killed_at=2.5):
     )
 
 
-FORGETS_USERS = (CatchUp, "may_have_users", False)
+BACKUP_IN_A_PARTITION = parse_scenario(
+    script(
+        "workload api",
+        "option election-timeout 500",
+        "at 2 c1 via n3 range key=a",
+        "at 2.5 isolate n3 both",
+        "at 4 c1 via n1 put key=a",
+        "at 5 c2 via n3 backup",
+        end=8,
+    )
+)
+
+
+async def refuse_at_once(*_):
+    raise NotCaughtUp
+
+
+def opened_for(request):
+    return gate, "OPEN", gate.OPEN | {request}
+
+
+TOO_EARLY = "answered before it had caught up"
 
 BUGS = {
-    "read after auth enable": (cold_start(READ), FORGETS_USERS, "granted access"),
-    "watch after auth enable": (cold_start(WATCH), FORGETS_USERS, "granted access"),
+    "read without users": (cold_start(READ, users=False), opened_for(RangeRequest), TOO_EARLY),
+    "read after auth enable": (cold_start(READ), opened_for(RangeRequest), TOO_EARLY),
     "watch at a member that missed all users": (
         cold_start(WATCH, killed_at=1.8),
-        (CatchUp, "peer_may_know_of_users", lambda _: None),
-        "granted access",
+        opened_for(WatchRequest),
+        TOO_EARLY,
     ),
-    "backup": (
-        cold_start("backup", users=False),
-        (gate, "OPEN_WITHOUT_USERS", gate.OPEN_WITHOUT_USERS | {SnapshotRequest}),
-        "gave a backup",
+    "backup without a barrier": (
+        BACKUP_IN_A_PARTITION,
+        (gate, "admits", lambda node, request: node.catch_up.is_complete),
+        "the backup lacks entry",
     ),
-    "refusal without users": (cold_start(READ, users=False), (CatchUp, "may_have_users", True), "no users"),
+    "refusal without a wait": (
+        cold_start(READ, users=False),
+        (gate, "wait_for_call", refuse_at_once),
+        "had not waited in vain",
+    ),
 }
 
 

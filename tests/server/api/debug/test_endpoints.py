@@ -124,6 +124,7 @@ async def test_unreplicated_entry_is_shown_as_uncommitted(tmp_path: Path) -> Non
     async with LoopbackCluster(tmp_path) as cluster:
         leader = await cluster.leader()
         node = cluster.node(leader)
+        await node.read_barrier()
         await cluster.converged()
         cluster.network.isolate(leader)
         put = asyncio.create_task(node.propose(PutRequest(b"k")))

@@ -9,7 +9,7 @@ from raftkv import errors
 from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.api.model import READ, State, may_be_another_user, outcome
 from raftkv.lab.sim.checks.steps.base import StepCheck
-from raftkv.lab.sim.checks.steps.starting import StartCheck, Starts
+from raftkv.lab.sim.checks.steps.starting import StartCheck
 from raftkv.lab.sim.world.calls import ApiCall, ClientStream
 from raftkv.lab.sim.world.handlers import on
 from raftkv.lab.sim.world.wire import UNARY_METHODS, DeadlineExceeded, InternalError
@@ -21,6 +21,7 @@ from raftkv.schema.lease import LeaseKeepAliveRequest
 from raftkv.schema.maintenance import SnapshotRequest
 from raftkv.schema.methods import BLOCKING_REQUESTS
 from raftkv.schema.watch import WatchRequest
+from raftkv.server.api.gate import KEEPALIVE_TIMEOUTS
 
 OPTIONS = "call options"
 STATUS = "call status"
@@ -225,11 +226,18 @@ class CallErrorCheck(StepCheck):
 
     def _objection_to_gate(self, stream: ClientStream) -> str:
         """Say why the member had no cause to refuse a call because it had not caught up, or return ""."""
-        if stream not in self._early:
+        call, config = stream.call, self.node.config
+        if stream in self._early:
+            if self._start.began_outside or call.metadata.needs_leader:
+                return ""
+        elif not isinstance(call.request, SnapshotRequest):  # for a backup, it has to catch up anew
             return "it had caught up"
-        has_reason = self._start.began_outside or self.world.get(Starts).may_have_users
-        is_read = isinstance(stream.call.request, RangeRequest)
-        return "it is no new member, and there are no users" if is_read and not has_reason else ""
+        patience = config.request_timeout
+        if isinstance(call.request, LeaseKeepAliveRequest):
+            patience = KEEPALIVE_TIMEOUTS * config.election_timeout / 1000
+        has_waited = self.probe.local_time() - call.clock_before + ROUNDING_SECONDS >= patience
+        is_leaderless = self._long_leaderless_at >= call.clock_before
+        return "" if has_waited or is_leaderless else "it had not waited in vain to catch up"
 
     def _allowed_errors(self, stream: ClientStream) -> set[object]:
         """Return the errors for which the states and events during a stream give a reason."""
