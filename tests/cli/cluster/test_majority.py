@@ -171,7 +171,7 @@ def test_several_members_are_signalled_only_if_all_names_are_valid(cluster):
 @pytest.mark.e2e
 def test_a_member_that_starts_alone_shows_its_status_and_says_how_to_read_its_log(cluster):
     must(cluster, "kill", "1", "2", "3")
-    must(cluster, "restart", "n3")
+    assert cluster("restart", "n3").returncode == Exit.NO_LEADER
     for words in (["log"], ["get", "x", "--consistency", "s"]):
         refused = cluster(*words)
         assert refused.returncode != Exit.OK

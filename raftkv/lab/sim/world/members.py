@@ -22,11 +22,12 @@ from raftkv.server.node.background import standard_tasks
 from raftkv.server.node.node import BackgroundTask, Identity, Node
 from raftkv.server.node.snapshots.restore import Restored, restore
 from raftkv.server.node.transport import Transport
+from raftkv.server.readiness import wait_until_ready
 from raftkv.server.state.membership import MemberInfo, encode_bootstrap
 from raftkv.server.storage.records import Metadata
 from raftkv.server.storage.snapshots import SnapshotDirectory
 from raftkv.server.storage.wal import Recovered, Wal
-from raftkv.trace import Emit
+from raftkv.trace import Emit, discard
 
 CLUSTER_ID = 0x51
 SEGMENT_BYTES = 16 << 10
@@ -243,7 +244,11 @@ class MemberFactory:
                 wal=wal,
                 restored=restored,
                 transport=transport,
-                tasks=[*standard_tasks(), BackgroundTask("operator", _raise_quota)],
+                tasks=[
+                    *standard_tasks(),
+                    BackgroundTask("readiness", lambda node: wait_until_ready(node, discard)),
+                    BackgroundTask("operator", _raise_quota),
+                ],
                 emit=emit,
             )
             self._sizes.set_node(running.node, restored)
