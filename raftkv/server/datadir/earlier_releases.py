@@ -7,8 +7,10 @@ docs/upgrading.md describes these directories for operators.
 from raftkv.server.config import Config, cluster_id
 from raftkv.server.datadir.bootstrap import began_empty
 from raftkv.server.datadir.layout import IMPORT, DataDir, exists, has_segments, resolved
-from raftkv.server.peer.handshake import OTHER_CLUSTER
 from raftkv.server.storage.records import Metadata
+
+OTHER_CLUSTER = " belongs to cluster "
+"""The words by which a refusal that release 0.4.0 has stored says that it came from another cluster."""
 
 
 def wal_owner_file(directory: DataDir) -> str:

@@ -47,9 +47,6 @@ OTHER_ORIGIN: Final = (
     f"--force-new-cluster, or bootstrapped with other --initial-* flags. {REJOIN}"
 )
 
-OTHER_CLUSTER: Final = " belongs to cluster "
-"""The words by which releases up to 0.9.8, which lack ``OTHER_CLUSTER_HEADER``, mark that refusal."""
-
 _OPTIONAL_HEADERS: Final = (
     TARGET_STORAGE_HEADER,
     TARGET_NAME_HEADER,
@@ -81,13 +78,9 @@ def refusal_headers(refused: Refused) -> dict[str, str]:
     return {OTHER_CLUSTER_HEADER: "1" if isinstance(refused, OtherCluster) else "0"}
 
 
-def rejects_data(status: int, headers: Mapping[str, str], reason: str) -> bool:
+def rejects_data(status: int, headers: Mapping[str, str]) -> bool:
     """Return whether a refusal is about the sender's data directory, so that no retry can succeed."""
-    if status == WRONG_STORAGE:
-        return True
-    if OTHER_CLUSTER_HEADER in headers:
-        return headers[OTHER_CLUSTER_HEADER] == "1"
-    return status == 412 and OTHER_CLUSTER in reason
+    return status == WRONG_STORAGE or headers.get(OTHER_CLUSTER_HEADER) == "1"
 
 
 class Hello(NamedTuple):
@@ -176,7 +169,7 @@ def check_hello(hello: Hello, cluster_id: int, member_id: int) -> None:
     if hello.cluster_id != cluster_id:
         raise OtherCluster(
             412,
-            f"peer {hello.source:x}{OTHER_CLUSTER}{hello.cluster_id:x}, this member {member_id:x} to "
+            f"peer {hello.source:x} belongs to cluster {hello.cluster_id:x}, this member {member_id:x} to "
             f"cluster {cluster_id:x}. {OTHER_ORIGIN}",
             hello.source,
         )

@@ -183,7 +183,7 @@ class PeerSender:
                 text = _readable(await response.content.read(MAX_REASON_BYTES))
             reason = f"{url} answered {response.status}: {text}"
             refusal = Refusal(reason, is_wrong_storage=response.status == WRONG_STORAGE)
-            is_final = rejects_data(response.status, response.headers, text)
+            is_final = rejects_data(response.status, response.headers)
             self._handshake.refused_by(self._peer, refusal if is_final else None)
             raise Refused(response.status, reason, self._peer)
         self._handshake.refused_by(self._peer, None)

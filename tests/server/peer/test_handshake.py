@@ -94,11 +94,9 @@ def test_untrusted_text_reaches_the_log_as_printable_ascii(text: str) -> None:
 
 
 @pytest.mark.parametrize(("cluster_id", "is_final"), [(7, False), (8, True)])
-def test_the_cause_of_a_refusal_is_in_a_header_and_for_release_0_9_8_in_its_text(cluster_id, is_final):
+def test_the_cause_of_a_refusal_is_in_a_header(cluster_id, is_final):
     with pytest.raises(Refused) as caught:
         check_hello(Hello(cluster_id, source=1, target=3), cluster_id=7, member_id=2)
     refused = caught.value
-    for text in ("reworded", "it belongs to cluster 8"):
-        assert rejects_data(refused.status, refusal_headers(refused), text) is is_final
-    assert rejects_data(refused.status, {}, refused.reason) is is_final
+    assert rejects_data(refused.status, refusal_headers(refused)) is is_final
     assert (" belongs to cluster " in refused.reason) is is_final
