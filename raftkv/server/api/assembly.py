@@ -2,6 +2,8 @@
 
 from collections.abc import Callable, Mapping
 
+import aiohttp
+
 from raftkv.server.api.debug.live import LiveFrames
 from raftkv.server.api.http import fast_path
 from raftkv.server.api.http.replies import EndpointHandler
@@ -10,7 +12,7 @@ from raftkv.server.api.router import Router
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.event_bus import EventBus
 from raftkv.server.runtime.metrics import Traffic
-from raftkv.trace import ConnectionsFull, Event
+from raftkv.trace import ConnectionsFull, Event, FastPathOff
 
 MAX_METRICS_CONNECTIONS = 64
 """Connections to ``--listen-metrics-urls``; more are dropped. Part of ``sockets.reserved_files``."""
@@ -44,6 +46,8 @@ def build_listeners(
         if not isinstance(event, ConnectionsFull):  # that one names the limits of the client listener
             events.emit(event)
 
+    if not fast_path.is_supported():
+        events.emit(FastPathOff(aiohttp.__version__))
     metrics_limits = router.limits._replace(connections=MAX_METRICS_CONNECTIONS, warn=warn)
     return _client_listener(router), ClientListener(router.handle_watched, limits=metrics_limits)
 

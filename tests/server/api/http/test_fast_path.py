@@ -1,6 +1,7 @@
 """The HTTP fast path: which requests take it, and that clients see no difference."""
 
 import asyncio
+import re
 from collections.abc import AsyncIterator
 
 import aiohttp
@@ -14,6 +15,8 @@ from raftkv.server.api.listener import ClientListener
 from raftkv.server.auth.principal import acting_as, current_principal
 from raftkv.server.config import Config
 from raftkv.server.state.auth.store import ANONYMOUS, Principal
+from tests.checkout import ROOT
+from tests.lab.faults.running import configs, running
 from tests.server.api.http.client import encode, parse
 from tests.server.service.fake_node import FakeNode
 
@@ -85,6 +88,19 @@ async def test_only_a_tested_aiohttp_gets_the_fast_path(node, monkeypatch, versi
     finally:
         writer.close()
         await listener.stop()
+
+
+def test_the_locked_aiohttp_has_the_fast_path(monkeypatch) -> None:
+    (locked,) = re.findall(r"^aiohttp==(\S+)", (ROOT / "requirements.txt").read_text(), re.MULTILINE)
+    monkeypatch.setattr(aiohttp, "__version__", locked)
+    assert fast_path.is_supported(), f"test the fast path with aiohttp {locked}, and extend TESTED_VERSIONS"
+
+
+@pytest.mark.parametrize(("version", "warnings"), [("3.14.5", 0), ("3.15.0", 1)])
+async def test_a_member_without_the_fast_path_says_so(tmp_path, monkeypatch, version, warnings) -> None:
+    monkeypatch.setattr(aiohttp, "__version__", version)
+    async with running(configs(tmp_path, 1)) as [member]:
+        assert member.log.count(f"not tested with aiohttp {version}") == warnings
 
 
 async def test_head_is_parsed_once_for_all_body_lengths() -> None:
