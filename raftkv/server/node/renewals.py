@@ -55,7 +55,7 @@ class RenewalBatcher:
         if self._open is not None and self._open.leader != leader:
             self._flush()
         if self._open is None:
-            loop = asyncio.get_running_loop()  # once for each batch: before Python 3.12 it is a system call
+            loop = asyncio.get_running_loop()
             ahead = sum(batch.leader == leader for batch in self._in_flight.values())
             timer = loop.call_later(MAX_DELAY_SECONDS * max(1, ahead), self._flush)
             self._open = _Batch(leader, [], [], timer, loop)

@@ -203,7 +203,7 @@ class SimLoop(asyncio.BaseEventLoop):
     ) -> "asyncio.Task[T]":
         """Start a task and register it with its owner, which keeps it referenced until ``close_tasks``.
 
-        ``eager_start``, from Python 3.14, is ignored, so that a run is the same on every Python.
+        ``eager_start`` is ignored, because a task must be registered before its first step.
         """
         task = asyncio.Task(coro, loop=self, name=name, context=context)
         owner = OWNER.get() if context is None else context.get(OWNER)
@@ -305,10 +305,6 @@ class SimLoop(asyncio.BaseEventLoop):
         raise AssertionError(f"cannot run {func}: the simulator has no threads")
 
 
-class _ProcessEnded(BaseException):
-    """Unwinds a task of a member's stopped process."""
-
-
 def close_tasks(owner: Incarnation) -> None:
     """End the tasks of a member's stopped process, after the loop has stopped.
 
@@ -327,14 +323,11 @@ def close_tasks(owner: Incarnation) -> None:
 
 
 def _unwind(coroutine: Any) -> None:
-    """End a coroutine and all that it awaits, innermost first.
-
-    Before Python 3.13, ``close`` does not reach an asynchronous generator that the coroutine awaits. The
-    garbage collector would later find that generator still running, and print a traceback.
-    """
-    with suppress(BaseException):  # the run is over, and a real process would never have got here
-        for _ in range(MAX_CLOSE_ATTEMPTS):
-            coroutine.throw(_ProcessEnded())  # returns if a ``finally`` block awaits
+    """End a coroutine and all that it awaits. Errors are ignored: a real process would never get here."""
+    for _ in range(MAX_CLOSE_ATTEMPTS):
+        with suppress(BaseException):  # such as the RuntimeError for a ``finally`` block that awaits
+            coroutine.close()
+            return
 
 
 def _record_failure(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
