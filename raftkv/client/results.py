@@ -68,7 +68,7 @@ def revision_of(header: ResponseHeader | None) -> int:
 
 def found(response: RangeResponse) -> Found:
     """Convert a range response."""
-    return Found(revision_of(response.header), response.kvs, response.count, response.more)
+    return Found(revision_of(response.header), list(response.kvs), response.count, response.more)
 
 
 def written(response: PutResponse) -> Written:

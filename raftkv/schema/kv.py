@@ -1,5 +1,6 @@
 """etcd's KV messages, with the field names and numbers of etcd 3.5 (mvccpb, etcdserverpb)."""
 
+from collections.abc import Sequence
 from enum import IntEnum
 
 from raftkv.schema.base import bool_, bytes_, enum, forward, int64, message, message_class, repeated, uint64
@@ -88,7 +89,7 @@ class RangeResponse:
     """The matching pairs. ``count`` is their number before the limit and filters are applied."""
 
     header: ResponseHeader | None = message(1, ResponseHeader)
-    kvs: list[KeyValue] = repeated(2, KeyValue)
+    kvs: Sequence[KeyValue] = repeated(2, KeyValue)  # a list, but ``Rows`` in a long response of the store
     more: bool = bool_(3)
     count: int = int64(4)
 

@@ -90,7 +90,7 @@ class AdminClient:
     async def read(self, url: str, request: RangeRequest) -> list[KeyValue]:
         """Return the keys of a range."""
         reply: RangeResponse = await self._change(url, request)
-        return reply.kvs
+        return list(reply.kvs)
 
     async def put(self, url: str, key: bytes) -> None:
         """Write a key with an empty value."""
