@@ -39,6 +39,7 @@ CASES = {
         "liveness of replication",
     ),
     "proposal not resubmitted": (
+        "at 1.7 c2 via n2 get k1; "  # with this bug, n2 is not ready, and would hold the put at its gate
         "at 2 leader-cut both for 9; at 2.01 c2 via n2 put k1 a; heal at 8 with n1 n2 n3",
         BY_ID["B12"].apply,
         "liveness of requests",
@@ -123,7 +124,7 @@ PUTS_BEHIND_A_SNAPSHOT = [
     "option election-timeout 2000",
     "option heartbeat-interval 400",
     "option snapshot-count 1",
-    "network 1ms..190ms reorder",
+    "network 1ms..182ms reorder",
     *(f"at {10 + client / 50:.2f} c{client + 1} via n{client % 3 + 1} put k1 a" for client in range(30)),
     "heal at 18 with n1 n2 n3",
 ]
