@@ -1,13 +1,9 @@
-"""Runner for short calls, which serves them in batches and without a task for each.
+"""Batches of short calls, which share a timer and, if they can, a barrier.
 
-A task and a timer for its deadline cost about as much as a put itself. So the calls that arrive in one
-iteration of the event loop start together, share one timer, and are resumed directly by the futures that they
-await. Each is the ordinary coroutine of its service, and ends independently of the others.
+A timer for a call's deadline costs about a quarter as much as a put. So the calls that arrive in one
+iteration of the event loop share one. Each runs in a task of its own, and ends independently of the others.
 
-Such a coroutine may await any future, and is cancelled as in a task. It must not use what needs the current
-task, such as ``asyncio.timeout``, unless it wraps that part in a task of its own or runs ``in_tasks``.
-
-A call that waits for nothing but a barrier, such as a read's, needs no coroutine either: the batch waits once
+A call that waits for nothing but a barrier, such as a read's, needs no task either: the batch waits once
 for all such calls. It takes no more calls once it has started, so that wait begins after each of them has
 arrived. In the same way, equal calls that change nothing can all get the response of one.
 """
@@ -15,7 +11,6 @@ arrived. In the same way, equal calls that change nothing can all get the respon
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterator
-from contextvars import copy_context
 from functools import partial
 from math import inf
 from typing import Any, TypeAlias
@@ -33,10 +28,8 @@ OnDone: TypeAlias = Callable[["BatchedCall"], None]
 class Batches:
     """Collects the calls of one iteration of the event loop, from all connections."""
 
-    def __init__(self, barrier: Barrier, *, in_tasks: bool = False) -> None:
-        """With ``in_tasks``, the barrier and each call of ``start`` get a task."""
+    def __init__(self, barrier: Barrier) -> None:
         self._barrier = barrier
-        self._call_class = _TaskCall if in_tasks else _SteppedCall
         self._newest: _Batch | None = None
 
     def start(self, begin: Begin, seconds: float | None, on_done: OnDone) -> "BatchedCall":
@@ -47,7 +40,7 @@ class Batches:
         batch = self._newest
         if batch is None or batch.has_started:
             batch = self._newest = _Batch()
-        call = self._call_class(batch, begin, on_done)
+        call = _TaskCall(batch, begin, on_done)
         batch.timeouts[call] = inf if seconds is None else seconds
         return call
 
@@ -73,7 +66,6 @@ class _Batch:
     def __init__(self) -> None:
         self.loop = asyncio.get_running_loop()
         self.timeouts: dict[BatchedCall, float] = {}
-        self.unstarted: list[_SteppedCall] = []
         self.at_barrier: dict[_BarrierCall, None] = {}
         self.barrier: BatchedCall | None = None
         self.answer: Any = None
@@ -85,9 +77,6 @@ class _Batch:
     def _start(self) -> None:
         self.has_started = True
         now = self.loop.time()
-        calls, self.unstarted = self.unstarted, []
-        for call in calls:
-            call.context.run(call.step)
         shortest = min(self.timeouts.values(), default=inf)
         if shortest < inf:
             self._timer = self.loop.call_at(now + shortest, self._time_each_call, now)
@@ -190,21 +179,16 @@ class _BarrierCall(BatchedCall):
                 batch.barrier.cancel()
 
 
-class _CoroutineCall(BatchedCall):
-    __slots__ = ("_awaited", "_begin", "_has_expired", "_must_cancel", "_response")
+class _TaskCall(BatchedCall):
+    __slots__ = ("_has_expired", "_is_cancelled", "_response", "_task")
 
     def __init__(self, batch: _Batch, begin: Begin, on_done: OnDone) -> None:
         self._batch = batch
-        self._begin = begin
         self._on_done = on_done
-        self._awaited: asyncio.Future[Any] | None = None
-        self._must_cancel = self._has_expired = False
+        self._is_cancelled = self._has_expired = False
         self._response: object = None
-        self._schedule()
-
-    @abstractmethod
-    def _schedule(self) -> None:
-        """Make the coroutine begin once the batch has started."""
+        self._task: asyncio.Task[object] | None = None  # set while it may be cancelled
+        batch.loop.create_task(self._run(begin))
 
     def result(self) -> object:
         if self.error is not None:
@@ -212,66 +196,27 @@ class _CoroutineCall(BatchedCall):
         return self._response
 
     def cancel(self) -> None:
-        if self._awaited is None or not self._awaited.cancel():
-            self._must_cancel = True  # its next step is already scheduled
+        self._is_cancelled = True  # a task that is cancelled before it begins would report no outcome
+        if self._task is not None:
+            self._task.cancel()
 
     def expire(self) -> None:
         self._has_expired = True
         self.cancel()
 
-
-class _TaskCall(_CoroutineCall):
-    __slots__ = ()
-
-    def _schedule(self) -> None:
-        self._batch.loop.create_task(self._run())
-
-    async def _run(self) -> None:
+    async def _run(self, begin: Begin) -> None:
         if not self._batch.has_started:  # an eager task begins at once
             await asyncio.sleep(0)
-        self._awaited = asyncio.current_task()
+        self._task = asyncio.current_task()
         try:
-            if self._must_cancel:
+            if self._is_cancelled:
                 raise asyncio.CancelledError
-            self._response = await self._begin()
+            self._response = await begin()
         except asyncio.CancelledError as error:
             self.end(TimeoutError() if self._has_expired else error)
         except Exception as error:  # noqa: BLE001 - ``result`` raises it
             self.end(error)
         else:
             self.end(None)
-
-
-class _SteppedCall(_CoroutineCall):
-    __slots__ = ("_coroutine", "context")
-
-    def _schedule(self) -> None:
-        self.context = copy_context()
-        self._coroutine: Coroutine[Any, Any, object] | None = None
-        self._batch.unstarted.append(self)
-
-    def step(self, _: object = None) -> None:
-        """Run the coroutine until it waits or ends."""
-        self._awaited = None
-        try:
-            if self._coroutine is None:
-                self._coroutine = self._begin()
-            if self._must_cancel:
-                self._must_cancel = False
-                self._awaited = self._coroutine.throw(asyncio.CancelledError())
-            else:
-                self._awaited = self._coroutine.send(None)
-        except StopIteration as end:
-            self._response = end.value
-            self.end(None)
-        except asyncio.CancelledError as error:
-            self.end(TimeoutError() if self._has_expired else error)
-        except Exception as error:  # noqa: BLE001 - ``result`` raises it
-            self.end(error)
-        else:
-            if self._awaited is None:  # as from ``asyncio.sleep(0)``
-                self._batch.loop.call_soon(self.step, context=self.context)
-            else:
-                # asyncio's protocol between a future and whatever runs the coroutine that awaits it
-                self._awaited._asyncio_future_blocking = False  # noqa: SLF001
-                self._awaited.add_done_callback(self.step, context=self.context)
+        finally:
+            self._task = None

@@ -181,7 +181,7 @@ class Router:
         try:
             if is_gated:
                 await gate.wait_for_log(self._node)
-            options = await self._routes.wait_for_token(self._json.options_of(request))
+            options = await self._routes.admission.wait_for_token(self._json.options_of(request))
             self._check_root(options, is_gated=is_gated)
         except (RaftKvError, TimeoutError) as error:
             status = self._routes.calls.reject(error)
@@ -192,7 +192,7 @@ class Router:
     def _check_root(self, options: CallOptions, *, is_gated: bool) -> None:
         if is_gated and not gate.shows_log(self._node):
             raise NotCaughtUp
-        self._node.machine.auth.check_root(self._routes.principal_of(options.token, options.name))
+        self._node.machine.auth.check_root(self._routes.admission.principal_of(options.token, options.name))
 
     def _is_root(self, options: CallOptions, *, is_gated: bool) -> bool:
         try:

@@ -247,8 +247,8 @@ class KvService:
 
 
 def is_key_read(request: RangeRequest) -> bool:
-    """Return whether a range is certainly valid, and needs only a read barrier and then ``read_key``."""
-    if request.range_end or request.serializable or request.sort_target:
+    """Return whether a range is certainly valid, and ``read_key`` answers it after any read barrier."""
+    if request.range_end or request.sort_target:
         return False
     return 0 < len(request.key) < MESSAGE_OVERHEAD_BYTES // 2
 

@@ -1,8 +1,8 @@
 """All services of one member, and the lookup of the one that serves a method of the API."""
 
-from collections.abc import Callable
+from collections.abc import AsyncGenerator, Callable, Coroutine
 from operator import attrgetter
-from typing import Any
+from typing import Any, TypeAlias, TypeVar
 
 from raftkv.schema.methods import Method
 from raftkv.server.node.node import Node
@@ -16,6 +16,14 @@ from raftkv.server.service.lease import LeaseService
 from raftkv.server.service.lock import LockService
 from raftkv.server.service.maintenance import MaintenanceService
 from raftkv.server.service.watch import WatchService
+
+R = TypeVar("R")
+Answering: TypeAlias = Coroutine[Any, Any, object]
+Unary: TypeAlias = Callable[[R], Answering]
+"""A service method that takes a request of class ``R`` and returns one response."""
+
+ServerStream: TypeAlias = Callable[[R], AsyncGenerator[object, None]]
+"""A service method that takes a request of class ``R`` and yields many responses."""
 
 
 class MemberServices:

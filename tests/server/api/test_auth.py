@@ -499,16 +499,16 @@ async def test_token_works_at_a_member_that_has_not_applied_it_yet(tmp_path: Pat
         options = CallOptions(None, needs_leader=False, token=token, headers={})
         soon = options._replace(seconds=0.01)
         with pytest.raises(TimeoutError):  # the call's timeout, not the member's
-            await routes.answer(read, RangeRequest(b"a"), soon)
+            await routes.admission.answer(read.call, RangeRequest(b"a"), soon)
         with pytest.raises(TimeoutError):  # the same for a stream
-            await routes.caller_of(soon)
+            await routes.admission.caller_of(soon)
         while cluster.node(behind).has_leader:
             await asyncio.sleep(0.01)
         with pytest.raises(NoLeader):
-            await routes.answer(read, RangeRequest(b"a"), options._replace(needs_leader=True))
+            await routes.admission.answer(read.call, RangeRequest(b"a"), options._replace(needs_leader=True))
         with pytest.raises(NoLeader):
-            await routes.caller_of(options._replace(needs_leader=True))
-        asked = asyncio.create_task(routes.caller_of(options._replace(seconds=60.0)))
+            await routes.admission.caller_of(options._replace(needs_leader=True))
+        asked = asyncio.create_task(routes.admission.caller_of(options._replace(seconds=60.0)))
         await asyncio.sleep(0)
         cluster.network.heal()
         caller, left = await asked
@@ -517,7 +517,7 @@ async def test_token_works_at_a_member_that_has_not_applied_it_yet(tmp_path: Pat
         assert 0 < left.seconds < 60  # the wait counts against the call's timeout
         for invented in ("abc.999999999", f"abc.{'9' * 99}", "abc."):
             with pytest.raises(InvalidAuthToken):
-                await routes.caller_of(options._replace(token=invented))
+                await routes.admission.caller_of(options._replace(token=invented))
 
 
 async def test_debug_endpoint_waits_for_a_token_that_is_not_applied_yet(port: int, node: FakeNode) -> None:
@@ -545,7 +545,7 @@ async def test_active_stream_keeps_its_token_alive(port, node):
     now = 0.0
     node.tokens._now = lambda: now
     token = (await post(port, "auth/authenticate", {"name": "root", "password": "r"}))["token"]
-    caller, _ = await Routes(node, lambda: 1e9).caller_of(CallOptions(None, False, token, {}))
+    caller, _ = await Routes(node, lambda: 1e9).admission.caller_of(CallOptions(None, False, token, {}))
     for _ in range(3):
         now += node.tokens._ttl / 2
         caller()

@@ -1,10 +1,11 @@
-"""A call in a batch behaves as it would in a task of its own."""
+"""The calls of a batch share a timer, and are otherwise independent."""
 
 import asyncio
 import gc
 import subprocess
 import sys
 import weakref
+from contextlib import suppress
 from contextvars import ContextVar
 from functools import partial
 
@@ -13,9 +14,9 @@ import pytest
 from raftkv.server.api.batches import Batches
 
 
-@pytest.fixture(params=[False, True], ids=["stepped", "in tasks"])
-def batches(request) -> Batches:
-    return Batches(barrier=None, in_tasks=request.param)
+@pytest.fixture
+def batches() -> Batches:
+    return Batches(barrier=None)
 
 
 def start(batches, begin, seconds=None):
@@ -35,12 +36,11 @@ async def result_of(future):
     return await future
 
 
-async def test_calls_end_independently_and_have_no_task() -> None:
-    batches, futures, tasks = Batches(barrier=None), [asyncio.Future() for _ in range(3)], asyncio.all_tasks()
+async def test_calls_end_independently() -> None:
+    batches, futures = Batches(barrier=None), [asyncio.Future() for _ in range(3)]
     _, refused = start(batches, lambda: 1 / 0)
     first, second, third = (start(batches, partial(result_of, future))[1] for future in futures)
     assert await refused is ZeroDivisionError
-    assert asyncio.all_tasks() == tasks
     futures[2].set_result(3)
     futures[1].set_exception(KeyError())
     assert (await third, await second, first.done()) == (3, KeyError, False)
@@ -56,6 +56,16 @@ async def test_each_call_has_its_own_deadline(batches: Batches) -> None:
     assert (await first, await second) == (TimeoutError, TimeoutError)
     passed.set()
     assert (await never, await late) == (True, True)
+
+
+async def test_a_call_may_use_a_timeout_of_its_own(batches: Batches) -> None:
+    async def serve():
+        with suppress(TimeoutError):
+            async with asyncio.timeout(0):
+                await asyncio.Event().wait()
+        return "went on"
+
+    assert await start(batches, serve, 3600)[1] == "went on"
 
 
 @pytest.mark.parametrize("moment", ["queued", "waiting", "woken"])
@@ -119,8 +129,8 @@ async def test_failed_call_frees_its_request_without_the_garbage_collector(batch
 
 
 async def test_an_eager_task_begins_only_with_its_batch() -> None:
-    asyncio.get_running_loop().set_task_factory(getattr(asyncio, "eager_task_factory", None))  # 3.12
-    _, outcome = start(Batches(barrier=None, in_tasks=True), lambda: 1 / 0)
+    asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
+    _, outcome = start(Batches(barrier=None), lambda: 1 / 0)
     assert not outcome.done()
     assert await outcome is ZeroDivisionError
 

@@ -59,7 +59,9 @@ def route_of(routes, request_class):
 
 async def ask(node, request, **options):
     routes = Routes(node, lambda: 0.0)
-    return await routes.answer(route_of(routes, type(request)), request, options_of({})._replace(**options))
+    return await routes.admission.answer(
+        route_of(routes, type(request)).call, request, options_of({})._replace(**options)
+    )
 
 
 async def only(request):
@@ -216,11 +218,11 @@ def attempts_at(routes, method):
     if method.kind is Kind.SERVER_STREAM:
         return [first_of(route.call(request))]
     if method.kind is not Kind.BIDI_STREAM:
-        return [routes.answer(route, request, options_of({}))]
+        return [routes.admission.answer(route.call, request, options_of({}))]
     attempts = [first_of(route.call(only(request)))]
     if route.once is not None:
         attempts.append(first_of(route.batched(only([request]))))
-        attempts.append(routes.invoke(route.once, request, options_of({})))
+        attempts.append(routes.admission.answer_single(route.once, request, options_of({})))
     return attempts
 
 
@@ -312,7 +314,7 @@ async def test_calls_that_wait_for_a_leader_get_nothing_from_a_member_that_misse
     await enable_auth(founders)
     node = await restart_alone(founders, 3)
     routes = Routes(node, lambda: 0.0)
-    renewal = routes.invoke(
+    renewal = routes.admission.answer_single(
         route_of(routes, LeaseKeepAliveRequest).once, LeaseKeepAliveRequest(77), options_of({})
     )
     calls = (ask(node, LeaseTimeToLiveRequest(77)), ask(node, MemberListRequest(linearizable=True)))

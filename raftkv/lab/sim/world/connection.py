@@ -27,7 +27,7 @@ from raftkv.server.api.decoding import budgets_of
 from raftkv.server.api.grpc.calls import GrpcCalls
 from raftkv.server.api.grpc.frames import FrameType
 from raftkv.server.api.grpc.message_reader import prefix
-from raftkv.server.api.grpc.stream import CLOSED, StartCall, Stream
+from raftkv.server.api.grpc.stream import StartCall, Stream
 from raftkv.server.api.routes import Routes
 from raftkv.server.node.node import Node
 from raftkv.server.service.auth import MAX_PASSWORD_BYTES, Secrets
@@ -124,20 +124,6 @@ class Connection:
         """Cancel a call as soon as the member runs."""
         self._in_member(self._cancel, client)
 
-    def close(self) -> None:
-        """Cancel the open calls that run in a batch, after the event loop has stopped.
-
-        The server steps the coroutines of such calls itself, without a task, so closing the tasks misses
-        them.
-        """
-        calls, self._open = self._open.values(), {}
-        for call in calls:
-            running: Any = getattr(call.server.receiver, "running", None)
-            has_coroutine = hasattr(running, "step")  # which its batch drives by hand
-            if has_coroutine and not running.has_ended:
-                running.cancel()
-                running.context.run(running.step)  # deliver the cancellation
-
     def _in_member(self, step: Callable[[ClientStream], None], client: ClientStream) -> None:
         self._loop.call_soon(step, client, context=self._context)
 
@@ -151,7 +137,6 @@ class Connection:
         """Open the server's stream for a client's call, and hand it the first request."""
         method = wire.method_of(client.call.request, is_unary=client.is_unary)
         server = Stream(self, client.call.number, cost=1)
-        server.receiver = CLOSED  # for ``close``, if the run is interrupted before the call is routed
         self._open[server.id] = _OpenCall(client, server, method)
         self.opened(client)  # an event for listeners
         # The server routes the call by its headers, and returns the receiver of its data.

@@ -152,7 +152,6 @@ class World:
         self._instances: dict[object, Any] = {}  # see ``get``
         self.failures: list[CheckFailed] = []
         self.stopped_incarnations: list[Incarnation] = []
-        self._connections: list[Connection] = []
         self._call_numbers = count(1)
         self.healed_at: float | None = None
         self._digest = blake2b(digest_size=16)  # a hash of all that happens, to compare runs
@@ -290,7 +289,6 @@ class World:
         """Publish that a member has recovered, and pass the events of its client connection on."""
         running = member.running
         assert running is not None and running.connection is not None, f"{member.name} has not started"
-        self._connections.append(running.connection)
         # ``on`` subscribes to an event of the connection: a call begins, ends, or raises an error.
         on(running.connection, "opened", lambda stream: self.events.serving(member, stream))
         on(running.connection, "closed", lambda stream: self.events.served(member, stream))
@@ -452,8 +450,6 @@ class World:
             if member.running is not None:
                 self.loop.end(member.running.incarnation)
                 self.stopped_incarnations.append(member.running.incarnation)
-        for connection in self._connections:
-            connection.close()
         # Collect the remaining tasks under a made-up owner, because ``close_tasks`` needs one.
         clients = Incarnation("clients")  # tasks that were still running when a check failed
         clients.tasks.update(dict.fromkeys(asyncio.all_tasks(self.loop)))

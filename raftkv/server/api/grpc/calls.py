@@ -34,15 +34,8 @@ from raftkv.server.api.grpc.receivers import Running, StreamCall, UnaryCall, rep
 from raftkv.server.api.grpc.sender import Sender
 from raftkv.server.api.grpc.stream import DiscardReceiver, PreparedCall, Receiver, StartCall, Stream
 from raftkv.server.api.grpc.watch_messages import WatchMessages
-from raftkv.server.api.routes import (
-    SMALL_RESPONSE_ITEMS,
-    AnyRoute,
-    DuplexRoute,
-    Route,
-    Routes,
-    StreamRoute,
-    item_count,
-)
+from raftkv.server.api.response_items import SMALL_RESPONSE_ITEMS, item_count
+from raftkv.server.api.routes import AnyRoute, DuplexRoute, Route, Routes, StreamRoute
 from raftkv.server.api.status import (
     CANCELED,
     INTERNAL_CODE,
@@ -135,7 +128,9 @@ class GrpcCalls:
             if request is not None:
                 call = self._routes.calls.begin(route.counts, options.headers)
                 call.count_request(len(data))
-                return self._routes.start(route, request, options, partial(self._end_batched, receiver, call))
+                return self._routes.short_calls.start(
+                    route.call, request, options, partial(self._end_batched, receiver, call)
+                )
         return start_task(partial(self._unary, route, options), receiver.stream, data)
 
     def _end_batched(self, receiver: UnaryCall, call: Call, done: BatchedCall) -> None:
@@ -169,7 +164,7 @@ class GrpcCalls:
                 options = options._replace(address=address_of(stream.transport))
             try:
                 with self._budgets.while_waiting(request):
-                    response = await self._routes.answer(route, request, options)
+                    response = await self._routes.admission.answer(route.call, request, options)
             except (RaftKvError, TimeoutError) as error:
                 stream.end(replies.trailers_only(call.reject(self._as_retryable(route, error))))
                 return
@@ -261,7 +256,7 @@ class GrpcCalls:
                 sender.end(None)
 
     async def _caller_of(self, route: AnyRoute, options: CallOptions) -> tuple[Caller, CallOptions]:
-        """Authenticate a streaming call, as ``Routes.caller_of`` does.
+        """Authenticate a streaming call, as ``Admission.caller_of`` does.
 
         As in etcd, a watch stream stays open with an invalid token, and each of its watches is refused. Only
         that answer makes jetcd log in again.
@@ -269,11 +264,11 @@ class GrpcCalls:
         if route.request in NEEDS_NO_TOKEN:
             options = options._replace(token="")
         try:
-            return await self._routes.caller_of(options)
+            return await self._routes.admission.caller_of(options)
         except InvalidAuthToken:
             if route.request is not WatchRequest:
                 raise
-            return partial(self._routes.principal_of, options.token, options.name), options
+            return partial(self._routes.admission.principal_of, options.token, options.name), options
 
     async def _responses(
         self, route: StreamRoute, requests: AsyncGenerator[Any, None]
@@ -282,7 +277,7 @@ class GrpcCalls:
         request = await anext(requests, None)
         if request is None:
             raise CallFailed("EOF")
-        self._routes.check(request)
+        self._routes.admission.check(request)
         async with aclosing(route.call(request)) as responses:
             async for response in responses:
                 yield response

@@ -287,7 +287,9 @@ class FastPathConnection(HttpConnection):
             if message is not None:
                 call = routes.calls.begin(route.counts, options.headers)
                 call.count_request(len(body))
-                return routes.start(route, message, options, partial(self._end_batched, request, call))
+                return routes.short_calls.start(
+                    route.call, message, options, partial(self._end_batched, request, call)
+                )
         return self._loop.create_task(self._serve(request, body))
 
     def _end_batched(self, request: CachedRequest, call: Call, done: BatchedCall) -> None:
@@ -390,7 +392,7 @@ async def _answer_once(gateway: JsonGateway, route: DuplexRoute, options: CallOp
     routes = gateway.routes
     try:
         check_deadline(options.seconds)
-        caller, options = await routes.caller_of(options)
+        caller, options = await routes.admission.caller_of(options)
     except (RaftKvError, TimeoutError) as error:
         return Answer.failure(routes.calls.reject(error))
     with routes.calls.begin(route.counts, options.headers, stream=True) as call, acting_as(caller):
@@ -400,7 +402,7 @@ async def _answer_once(gateway: JsonGateway, route: DuplexRoute, options: CallOp
             return Answer.failure(call.fail(Status(UNKNOWN_CODE, 500, str(error))))
         call.count_request(len(body.strip()))
         try:
-            response = await routes.invoke(route.once, message, options)
+            response = await routes.admission.answer_single(route.once, message, options)
         except (RaftKvError, TimeoutError) as error:
             status = call.reject(error)
             return Answer(status.http, streams.error_body(status))

@@ -26,16 +26,8 @@ from raftkv.server.api.http.body import BodyTooSlow, read_body
 from raftkv.server.api.http.duplex import DuplexCalls, is_upgrade
 from raftkv.server.api.http.heartbeats import Heartbeats
 from raftkv.server.api.http.watch_json import WatchJson
-from raftkv.server.api.routes import (
-    SMALL_RESPONSE_ITEMS,
-    AnyRoute,
-    DuplexRoute,
-    R,
-    Route,
-    Routes,
-    StreamRoute,
-    item_count,
-)
+from raftkv.server.api.response_items import SMALL_RESPONSE_ITEMS, item_count
+from raftkv.server.api.routes import AnyRoute, DuplexRoute, Route, Routes, StreamRoute
 from raftkv.server.api.status import DEADLINE_EXCEEDED, Status
 from raftkv.server.api.stream_scope import ClientGone, stream_scope
 from raftkv.server.auth.principal import acting_as
@@ -43,6 +35,7 @@ from raftkv.server.node.node import Node
 from raftkv.server.runtime.gc import forget_cancellation
 from raftkv.server.runtime.scheduler import give_way
 from raftkv.server.service.checks import MESSAGE_OVERHEAD_BYTES
+from raftkv.server.service.services import R
 from raftkv.tls.x509 import common_name
 
 
@@ -88,7 +81,7 @@ class JsonGateway:
             max_parts=max_parts,
             encoders={WatchRequest: watch_json.lines},
             options_of=self.options_of,
-            caller_of=routes.caller_of,
+            caller_of=routes.admission.caller_of,
         )
 
     async def handle(self, request: web.BaseRequest, route: AnyRoute) -> web.StreamResponse:
@@ -111,7 +104,7 @@ class JsonGateway:
             if isinstance(route, DuplexRoute):
                 return await self._duplex.answer(request, route)
             options = self.options_of(request)
-            caller, options = await self.routes.caller_of(options)
+            caller, options = await self.routes.admission.caller_of(options)
             body = await read_body(request, self._body_limit, self._message_limit, self._budgets.calls)
             message: Any = await self._decoder.read(json_decode.decode, route.request, body)
         except (RaftKvError, TimeoutError) as error:
@@ -159,7 +152,7 @@ class JsonGateway:
             call.count_request(len(body))
             try:
                 with self._budgets.while_waiting(message):
-                    response = await self.routes.answer(route, message, options)
+                    response = await self.routes.admission.answer(route.call, message, options)
             except (RaftKvError, TimeoutError) as error:
                 return Answer.failure(call.reject(error))
             return self.encode(response, call, is_small=is_small)
@@ -186,7 +179,7 @@ class JsonGateway:
 
         async def answer(messages: AsyncIterator[Any]) -> AsyncGenerator[Any, None]:
             async for message in messages:
-                self.routes.check(message)
+                self.routes.admission.check(message)
                 reader = asyncio.create_task(_discard(messages), name="websocket-reader")
                 reader.add_done_callback(forget_cancellation)
                 try:
@@ -205,7 +198,7 @@ class JsonGateway:
     ) -> web.StreamResponse:
         try:
             check_deadline(options.seconds)
-            self.routes.check(message)
+            self.routes.admission.check(message)
         except TimeoutError:
             return replies.error(call.fail(DEADLINE_EXCEEDED))
         except RaftKvError as error:

@@ -9,9 +9,9 @@ from raftkv.lab.sim.api.generate import ENCODED_HASH
 from raftkv.lab.sim.checks.steps.calls import CallErrorCheck
 from raftkv.lab.sim.run import run_scenario
 from raftkv.lab.sim.scenario import parse_scenario
-from raftkv.server.api import routes
+from raftkv.server.api import admission
+from raftkv.server.api.admission import Admission
 from raftkv.server.api.batches import Batches
-from raftkv.server.api.routes import Routes
 from raftkv.server.auth.tokens import SimpleTokens
 from raftkv.server.node import background
 from raftkv.server.node.leader_rpc import LeaderRpc
@@ -100,19 +100,40 @@ BUGS = [
     ("read round", READS, Batches, "after_barrier", " or batch.has_started", ""),
     ("read round", QUERIES, Batches, "after_barrier", " or batch.has_started", ""),
     ("read round", DEPOSED, Lessor, "confirm_for_queries", "await self._confirm_leadership()", "pass"),
-    ("model response", QUERY_WITHOUT_USER, Routes, "start", "keys and self._needs_no_check(options)", "keys"),
+    (
+        "model response",
+        QUERY_WITHOUT_USER,
+        Admission,
+        "passes_at_once",
+        "if self._prep",
+        "return True\nif self._prep",
+    ),
     ("call options", ISOLATED, Batches, "start", "inf if seconds is None else seconds", "inf"),
-    ("call options", ISOLATED, routes, "_with_timeout", "asyncio.timeout(seconds)", "asyncio.timeout(0.1)"),
-    ("call options", ISOLATED, Routes, "_checked", "raise NoLeader", "pass"),
+    (
+        "call options",
+        ISOLATED,
+        admission,
+        "_with_timeout",
+        "asyncio.timeout(seconds)",
+        "asyncio.timeout(0.1)",
+    ),
+    ("call options", ISOLATED, Admission, "_check_options", "raise NoLeader", "pass"),
     ("call options", ISOLATED, OpenStreams, "tick", "if stream.needs_leader", "if False"),
-    ("call options", TOKEN_WITHOUT_LEADER, Routes, "_pass_barrier", "if needs_leader", "if False"),
-    ("call status", ISOLATED, Routes, "_checked", "raise NoLeader", "raise RaftKvError"),
+    (
+        "call options",
+        TOKEN_WITHOUT_LEADER,
+        Admission,
+        "wait_for_token",
+        "if options.needs_leader",
+        "if False",
+    ),
+    ("call status", ISOLATED, Admission, "_check_options", "raise NoLeader", "raise RaftKvError"),
     ("model response", RENEWALS, LeaseService, "keep_alive_batches", "node.machine.auth.enabled", "False"),
     ("model response", RENEWALS, AuthService, "_check_password", "raise AuthFailed", "pass"),
-    ("model response", LEARNER, Routes, "_needs_no_check", " or node.is_learner", ""),
+    ("model response", LEARNER, Admission, "passes_at_once", "self._check_call(message, options)", "pass"),
     ("model response", UNCOMMITTED_PROMOTION, Node, "is_learner", "self.status()", "self.applier.applied"),
     ("model response", OPTIONS, kv, "check_proposal", "raise RequestTooLarge", "pass"),
-    ("model token", NEW_TOKEN, Routes, "_pass_barrier", "await self._node.read_barrier()", "pass"),
+    ("model token", NEW_TOKEN, Admission, "wait_for_token", "await self._node.read_barrier()", "pass"),
     ("model token", OLD_TOKEN, AuthStore, "_change_password", "self._revoke_tokens(request.name)", "pass"),
     ("model token", IDLE_TOKEN, SimpleTokens, "principal_of", "now + self._ttl", "now + 60"),
     ("model watch", OPTIONS, WatchStream, "_tick", "-> None:", "-> None:\n    return"),
@@ -348,16 +369,16 @@ def test_a_call_may_outlast_its_timeout_if_its_member_resumes_and_is_paused_agai
 
 
 def test_stream_with_a_new_token_waits_out_a_short_time_without_a_leader(monkeypatch):
-    had_leader, caller_of = [], Routes.caller_of
+    had_leader, caller_of = [], Admission.caller_of
 
-    async def record_if_accepted(routes, options):
-        has_leader = routes._node.has_leader
-        accepted = await caller_of(routes, options)
+    async def record_if_accepted(self, options):
+        has_leader = self._node.has_leader
+        accepted = await caller_of(self, options)
         if options.needs_leader:
             had_leader.append(has_leader)
         return accepted
 
-    monkeypatch.setattr(Routes, "caller_of", record_if_accepted)
+    monkeypatch.setattr(Admission, "caller_of", record_if_accepted)
     watch = "at 2.5 c2 via n3 watch key=a token=ann require-leader"
     result = run_scenario(parse_scenario(api(*LOGIN, "at 1.4 isolate n3 both for 1.3", watch, end=4)))
     assert result.passed and had_leader == [False]

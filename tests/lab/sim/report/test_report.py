@@ -16,7 +16,7 @@ from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import parse_scenario
 from raftkv.lab.sim.search.core_tier import run_batch
 from raftkv.raft.core import Raft
-from raftkv.server.api.routes import Routes
+from raftkv.server.api.short_calls import ShortCalls
 from raftkv.server.node.applier import Applier
 from raftkv.server.node.inbox import Inbox
 from raftkv.server.node.read_index import ReadBarrier
@@ -224,6 +224,6 @@ def test_report_names_the_client_and_an_old_fault_that_is_still_active(monkeypat
     monkeypatch.undo()  # a step check finds it
     barrier = "self._node.read_barrier()"
     ignoring_errors = f"asyncio.gather({barrier}, return_exceptions=True)"
-    mutate(monkeypatch, Routes, "_read_barrier", barrier, ignoring_errors)
+    mutate(monkeypatch, ShortCalls, "_read_barrier", barrier, ignoring_errors)
     text = report(f"at 1.9 isolate n3 both; {PUTS}; at 5 c2 via n3 get k1; heal at 16")
     assert "fault: isolate n3 both" in text and " from c2 at 5.0" in text

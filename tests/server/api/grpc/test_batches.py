@@ -192,17 +192,15 @@ async def test_read_is_served_after_a_batch_that_was_cancelled_before_it_began(c
         ("Txn", TxnRequest(success=[RequestOp(request_put=PutRequest(b"%d" % key)) for key in range(20)])),
     ],
 )
-async def test_calls_keep_their_deadlines_without_a_task(client: Client, node, method, request_) -> None:
+async def test_calls_keep_their_deadlines(client: Client, node, method, request_) -> None:
     await client.sync()
     node.hold.clear()
-    tasks = asyncio.all_tasks()
     patient, hasty = (
         client.add(f"KV/{method}", raw.framed(request_), ("grpc-timeout", timeout))
         for timeout in ("1H", "1m")
     )
     await client.flush()
     assert await client.results([hasty]) == ["4"]
-    assert asyncio.all_tasks() <= tasks
     node.hold.set()
     assert await client.results([patient]) == ["0"]
 

@@ -29,7 +29,7 @@ from raftkv.schema.watch import (
     WatchRequest,
 )
 from raftkv.server import api
-from raftkv.server.api.routes import SMALL_RESPONSE_ITEMS
+from raftkv.server.api.response_items import SMALL_RESPONSE_ITEMS
 from raftkv.server.config import Config
 from tests.server.api.grpc.client import call, connected, duplex, streamed
 from tests.server.api.http.client import exchange
