@@ -305,6 +305,10 @@ class SimLoop(asyncio.BaseEventLoop):
         raise AssertionError(f"cannot run {func}: the simulator has no threads")
 
 
+class _ProcessEnded(BaseException):
+    """Unwinds a task of a member's stopped process."""
+
+
 def close_tasks(owner: Incarnation) -> None:
     """End the tasks of a member's stopped process, after the loop has stopped.
 
@@ -323,11 +327,14 @@ def close_tasks(owner: Incarnation) -> None:
 
 
 def _unwind(coroutine: Any) -> None:
-    """End a coroutine and all that it awaits. Errors are ignored: a real process would never get here."""
-    for _ in range(MAX_CLOSE_ATTEMPTS):
-        with suppress(BaseException):  # such as the RuntimeError for a ``finally`` block that awaits
-            coroutine.close()
-            return
+    """End a coroutine and all that it awaits, innermost first.
+
+    ``close`` can leave an asynchronous generator running, which the coroutine awaits. The garbage collector
+    would later find it, and print a traceback.
+    """
+    with suppress(BaseException):  # the run is over, and a real process would never have got here
+        for _ in range(MAX_CLOSE_ATTEMPTS):
+            coroutine.throw(_ProcessEnded())  # returns if a ``finally`` block awaits
 
 
 def _record_failure(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
