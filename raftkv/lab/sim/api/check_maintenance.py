@@ -97,7 +97,8 @@ def _problem_with_backup(call: ApiCall, stream: bytes, history: History) -> str 
     except errors.RaftKvError as error:
         return f"the backup cannot be restored: {error}"
     index = machine.applied_index
-    if index < call.floor:
+    # States are compared, because entries such as a leader's no-op do not advance a machine's index.
+    if index < call.floor and history.states[index] is not history.states[call.floor]:
         return f"the backup lacks entry {call.floor}, which was committed before the backup began"
     # The backup must be of a state that the member had between the call's arrival and its end.
     is_too_old = history.states[min(index, call.after)] not in history.between(call.before, call.after)
