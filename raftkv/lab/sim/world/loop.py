@@ -203,7 +203,7 @@ class SimLoop(asyncio.BaseEventLoop):
     ) -> "asyncio.Task[T]":
         """Start a task and register it with its owner, which keeps it referenced until ``close_tasks``.
 
-        ``eager_start``, from Python 3.14, is ignored, so that a run is the same on every Python.
+        ``eager_start`` is ignored, because a task must be registered before its first step.
         """
         task = asyncio.Task(coro, loop=self, name=name, context=context)
         owner = OWNER.get() if context is None else context.get(OWNER)
@@ -329,8 +329,8 @@ def close_tasks(owner: Incarnation) -> None:
 def _unwind(coroutine: Any) -> None:
     """End a coroutine and all that it awaits, innermost first.
 
-    Before Python 3.13, ``close`` does not reach an asynchronous generator that the coroutine awaits. The
-    garbage collector would later find that generator still running, and print a traceback.
+    ``close`` can leave an asynchronous generator running, which the coroutine awaits. The garbage collector
+    would later find it, and print a traceback.
     """
     with suppress(BaseException):  # the run is over, and a real process would never have got here
         for _ in range(MAX_CLOSE_ATTEMPTS):
