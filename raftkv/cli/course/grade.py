@@ -70,6 +70,11 @@ def _grade(source: Path, roster: Path | None, arguments: argparse.Namespace) -> 
     exercises = _exercises(arguments.exercise, students)
     points = _points(arguments, exercises) if exercises else {}
     maximums = {number: points.get(number) or points_of(lessons()[number]) for number in exercises}
+    if is_import and not arguments.exercise and len(exercises) > 1:
+        raise ConfigError(  # or one student's further answer would lower everybody's percentage
+            f"--out {arguments.out} needs --exercise with the exercises that are due; "
+            f"these were handed in: {','.join(map(str, exercises))}"
+        )
     if arguments.decisions and exercises:
         students = with_decisions(Path(arguments.decisions), students, maximums)
     warnings = _warn([*unmatched, *(line for one in students for line in file_warnings(one, exercises))])
@@ -79,11 +84,6 @@ def _grade(source: Path, roster: Path | None, arguments: argparse.Namespace) -> 
     gradebook, note, maximum = None, "", total(maximums.values())
     if not arguments.exercise and len(exercises) > 1:
         note = _what_counts(exercises, maximum)
-        if is_import:  # one student's further answer would lower everybody's percentage
-            raise ConfigError(
-                f"--out {arguments.out} needs --exercise with the exercises that are due; "
-                f"these were handed in: {','.join(map(str, exercises))}"
-            )
         print_stderr(note)
     if is_import:
         target = Target(arguments.assignment, exercises, maximum, arguments.scale)

@@ -180,15 +180,7 @@ def _add_grade(subparsers: Any) -> None:
         action="store_true",
         help="give points for each stage of exercise 14 up to the first that fails",
     )
-    text = "write an autograder into DIR, instead of grading: for Gradescope, or with classroom a GitHub "
-    text += "Actions workflow; needs --exercise or --project"
-    add("--kit", choices=("gradescope", "classroom"), help=text)
-    text = "with --kit: grade the Raft project, whose node this command starts in the submission's directory"
-    add("--project", metavar="COMMAND", help=text)
-    text = "with --project: run this command first, for example to compile the node"
-    add("--build", default="", metavar="COMMAND", help=text)
-    text = "with --project: grade these stages, as for `learn project`; may be repeated (default: all)"
-    add("--stage", action="append", default=[], metavar="STAGES", help=text)
+    _add_kit(parser)
     text = (
         "grade only these exercises, as in 2, 0-6 or 7,8,13; may be repeated "
         "(default: each one that any student has submitted)"
@@ -199,3 +191,16 @@ def _add_grade(subparsers: Any) -> None:
         "(default: one for each ten minutes that `learn list` estimates)"
     )
     add("--points", type=_points, action="extend", default=[], metavar="N=POINTS", help=text)
+
+
+def _add_kit(grade: argparse.ArgumentParser) -> None:
+    add = grade.add_argument
+    text = "write an autograder into DIR, instead of grading: for Gradescope, or with classroom a GitHub "
+    text += "Actions workflow; needs --exercise or --project"
+    add("--kit", choices=("gradescope", "classroom"), help=text)
+    text = "with --kit: grade the Raft project, whose node this command starts in the submission's directory"
+    add("--project", metavar="COMMAND", help=text)
+    text = "with --project: run this command first, for example to compile the node"
+    add("--build", default="", metavar="COMMAND", help=text)
+    text = "with --project: grade these stages, as for `learn project`; may be repeated (default: all)"
+    add("--stage", action="append", default=[], metavar="STAGES", help=text)

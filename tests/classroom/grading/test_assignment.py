@@ -88,8 +88,9 @@ def test_a_classmates_stub_changes_no_maximum(capsys):
     hand_in(Path("class"), {"nils": lessons()[2].stub.read_text(encoding="utf-8")})
     assert main(["grade", "class", "--out", "canvas", "--scale"]) == 2
     assert "--scale needs --exercise" in capsys.readouterr().err
-    assert main(["grade", "class", "--out", "canvas"]) == 0
-    assert capsys.readouterr().out.splitlines()[1:3] == ["Points Possible,,,,,", "ida,,,ida,,2"]
+    assert main(["grade", "class", "--out", "canvas"]) == 2
+    assert main(["grade", "class", "--out", "canvas", "--exercise", "0"]) == 0
+    assert capsys.readouterr().out.splitlines()[1:3] == ["Points Possible,,,,,2", "ida,,,ida,,2"]
 
 
 @pytest.mark.parametrize("folder", ["nils-late", "unknown"])

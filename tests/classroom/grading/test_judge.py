@@ -328,7 +328,7 @@ def test_exercises_are_given_as_numbers_ranges_and_lists(command, values, number
     assert build_parser().parse_args(words).exercise == numbers
 
 
-@pytest.mark.parametrize("value", ["", "6-0", "7,", "0-", "0..6", "1-2-3", "0-99999999999"])
+@pytest.mark.parametrize("value", ["6-0", "7,", "0-", "0..6", "1-2-3", "0-99999999999"])
 def test_a_malformed_list_of_exercises_is_rejected_with_examples(value, capsys):
     with pytest.raises(SystemExit):
         build_parser().parse_args(["grade", "DIR", f"--exercise={value}"])

@@ -158,7 +158,7 @@ def test_ordinary_mistakes_are_reported_with_their_line_and_no_warning(tmp_path)
 
 
 def test_the_teachers_page_and_a_kit_name_a_failed_import_in_a_method(tmp_path, capsys):
-    answer = lessons()[2].answer.replace("free = ", "from typing import NotInventedYet; free = ")
+    answer = lessons()[2].answer.replace("free = ", "from os import NotInventedYet; free = ")
     hand_in(tmp_path / "class", {"anna": answer})
     assert main(["grade", str(tmp_path / "class"), "--out", "html"]) == 0
     page, errors = capsys.readouterr()
@@ -170,4 +170,4 @@ def test_the_teachers_page_and_a_kit_name_a_failed_import_in_a_method(tmp_path, 
     (tmp_path / "settings.json").write_text(json.dumps({"service": "classroom", "exercises": [2]}))
     assert autograder.main(str(tmp_path / "settings.json"), str(tmp_path / "class/anna")) == 1
     summary = " ".join(capsys.readouterr().out.split())
-    assert "not graded" in summary and "NotInventedYet" in summary and "typing.py" not in summary
+    assert "not graded" in summary and "NotInventedYet" in summary and "os.py" not in summary
