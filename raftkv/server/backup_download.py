@@ -114,7 +114,7 @@ class DownloadReader(io.RawIOBase):
         """Return the chunk in the response that was read last. ``number`` counts from 0."""
         try:
             value = json.loads(response)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             if response.count("{") > response.count("}") and not self._next_response():
                 raise self._cut_short() from None
             value = None

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from hashlib import sha256
 from io import BufferedReader, TextIOWrapper
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, Literal, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, BinaryIO, Literal, NamedTuple
 from zlib import crc32
 
 from raftkv.errors import (
@@ -39,7 +39,7 @@ SEAL_BYTES = 32
 
 _READ_BYTES = 1 << 20
 
-BackupFormat: TypeAlias = Literal["raftkv", "etcd"]
+type BackupFormat = Literal["raftkv", "etcd"]
 
 
 class Backup(NamedTuple):
@@ -112,7 +112,7 @@ def verify_backup(path: Path) -> Backup:
 
 def open_etcd(
     file: BinaryIO, path: Path, *, needs_seal: bool
-) -> tuple["EtcdReader", Callable[["Summary"], Backup]]:
+) -> tuple[EtcdReader, Callable[[Summary], Backup]]:
     """Verify the start and seal of an etcd backup. Return its reader, and a function to describe it."""
     from raftkv.server.etcd_format.reader import EtcdReader  # it imports the state machine, which is slow
 
@@ -131,7 +131,7 @@ def open_etcd(
     if sealed and file.read(SEAL_BYTES) != hashed.digest():
         raise BackupDamaged(str(path), size, "the SHA-256 at its end is wrong")
 
-    def describe(summary: "Summary") -> Backup:
+    def describe(summary: Summary) -> Backup:
         meta = SnapshotMeta(0, Snapshot(0, 0, Configuration(())), *summary)
         return Backup(meta, size, checksum, sealed, hashed.digest(), "etcd")
 

@@ -114,7 +114,7 @@ class Config(_FlagFields):
                 raise ConfigError(f"--{name.replace('_', '-')} {value}: it must be above 0")
 
     @classmethod
-    def from_flags(cls, given: Mapping[str, str]) -> "Config":
+    def from_flags(cls, given: Mapping[str, str]) -> Config:
         """Build a configuration from flag values given as text, keyed by field name. Raises ConfigError."""
         values: dict[str, Any] = {}
         for name, text in given.items():

@@ -148,7 +148,7 @@ class EmbeddedMember:
         finally:
             self.close()  # blocks only if this task was cancelled meanwhile
 
-    def _launch(self) -> "tuple[_Instance, LoopThread]":
+    def _launch(self) -> tuple[_Instance, LoopThread]:
         if self._running is not None:
             raise RuntimeError("the member is already started")
         member = _Instance(self._settings)

@@ -109,9 +109,7 @@ def _lines_after_shrinking(seed: int, limits: Limits) -> int:
     return len(format_scenario(shrunk.scenario).splitlines())
 
 
-def run(
-    searches: Iterable[MutantSearch], executor: Executor, in_flight: int
-) -> Generator[SearchResult, None, None]:
+def run(searches: Iterable[MutantSearch], executor: Executor, in_flight: int) -> Generator[SearchResult]:
     """Yield the results of the searches in order, with at most ``in_flight`` of them submitted."""
     pending: deque[Future[SearchResult]] = deque()
     try:

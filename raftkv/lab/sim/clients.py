@@ -199,7 +199,7 @@ class SimClients:
                     await self.workload.prepare(port)
             except ConfigError:
                 raise
-            except (RaftKvError, TimeoutError):
+            except RaftKvError, TimeoutError:
                 self.unanswered_at = max(self.unanswered_at, port.now())
                 await asyncio.sleep(RETRY_SECONDS)
                 turn += 1

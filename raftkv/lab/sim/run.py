@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
 from math import inf
-from typing import Any, TypeVar
+from typing import Any
 
 from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.checkers.history import HistoryError
@@ -49,8 +49,6 @@ from raftkv.lab.workloads.port import ChangeHistory, Finding, Workload
 from raftkv.lab.workloads.timing import blaming
 from raftkv.raft import Part, Role, make_core
 from raftkv.text.values import plain
-
-T = TypeVar("T")
 
 LIVENESS_SECONDS = 20.0
 """Seconds that the healed members get to elect a leader, catch up and serve. After that the run fails.
@@ -611,7 +609,7 @@ class _Run:
         """Return the members to check: the healed voters, or all healed members if they lack a majority."""
         return self._healed if self._lacks_majority else self.healed_voters
 
-    def _timed(self, name: str, work: Callable[[], T]) -> T:
+    def _timed[T](self, name: str, work: Callable[[], T]) -> T:
         """Return the result of ``work``, and add its wall-clock time to that of the check ``name``."""
         begun = time.perf_counter()
         found = work()

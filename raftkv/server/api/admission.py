@@ -16,7 +16,7 @@ from raftkv.server.api.concurrency_errors import as_unknown
 from raftkv.server.auth.principal import Caller, acting_as, with_client_address
 from raftkv.server.node.node import Node
 from raftkv.server.service.checks import NEEDS_NO_TOKEN, authorize, check_learner
-from raftkv.server.service.services import Answering, R, ServerStream, Unary
+from raftkv.server.service.services import Answering, ServerStream, Unary
 from raftkv.server.state.auth.store import ANONYMOUS, Principal
 
 CONCURRENCY_REQUESTS = tuple(method.request for method in METHODS if method.is_concurrency)
@@ -30,14 +30,14 @@ class Admission:
 
     # ---------------------------------------------------------------- unary calls
 
-    def answer(self, call: Unary[R], message: R, options: CallOptions) -> Answering:
+    def answer[R](self, call: Unary[R], message: R, options: CallOptions) -> Answering:
         """Serve a unary call under its timeout; await the result immediately.
 
         Raises RaftKvError or TimeoutError.
         """
         return _within(options.seconds, self.begin(call, message, options))
 
-    def begin(self, call: Unary[R], message: R, options: CallOptions) -> Answering:
+    def begin[R](self, call: Unary[R], message: R, options: CallOptions) -> Answering:
         """Like ``answer``, but the caller has to cancel the coroutine at the call's deadline.
 
         This is deliberately not a coroutine: each coroutine in the chain costs time whenever the call
@@ -52,7 +52,7 @@ class Admission:
             return False
         try:
             self._check_call(message, options)
-        except (RaftKvError, TimeoutError):
+        except RaftKvError, TimeoutError:
             return False
         return True
 
@@ -67,14 +67,14 @@ class Admission:
             return self._answer_user  # authentication may be enabled while it waits
         return self._answer_login if options.address else None
 
-    async def _answer_once_caught_up(self, call: Unary[R], message: R, options: CallOptions) -> object:
+    async def _answer_once_caught_up[R](self, call: Unary[R], message: R, options: CallOptions) -> object:
         """Let a call wait at the gate. Only then does the member know whether its credentials matter."""
         check_learner(self._node, message)
         self._check_options(options)
         await gate.wait_for_call(self._node, type(message), message)
         return await self.begin(call, message, options)
 
-    async def _answer_user(self, call: Unary[R], message: R, options: CallOptions) -> object:
+    async def _answer_user[R](self, call: Unary[R], message: R, options: CallOptions) -> object:
         if self._must_wait_for(options.token):
             self._check_options(options)  # only a stream waits for a leader
         try:
@@ -86,16 +86,16 @@ class Admission:
         with acting_as(caller):
             return await self._checked(call, message, options)
 
-    async def _answer_login(self, call: Unary[R], message: R, options: CallOptions) -> object:
+    async def _answer_login[R](self, call: Unary[R], message: R, options: CallOptions) -> object:
         with with_client_address(options.address):
             return await self._checked(call, message, options)
 
     # ---------------------------------------------------------------- streams
 
-    def gated(self, method: Method, call: ServerStream[R]) -> Callable[[R], AsyncGenerator[Any, None]]:
+    def gated[R](self, method: Method, call: ServerStream[R]) -> Callable[[R], AsyncGenerator[Any]]:
         """Put a streaming method behind the gate. Its argument is one request, or a stream of them."""
 
-        async def once_caught_up(argument: R) -> AsyncGenerator[Any, None]:
+        async def once_caught_up(argument: R) -> AsyncGenerator[Any]:
             await gate.wait_for_call(self._node, method.request, argument)
             if method.kind is Kind.SERVER_STREAM:
                 self.check(argument)  # the transport has checked it against the stale state
@@ -103,12 +103,12 @@ class Admission:
                 async for response in responses:
                     yield response
 
-        def begin(argument: R) -> AsyncGenerator[Any, None]:
+        def begin(argument: R) -> AsyncGenerator[Any]:
             return call(argument) if gate.admits(self._node, method.request) else once_caught_up(argument)
 
         return begin
 
-    def answer_single(self, call: Unary[R], message: R, options: CallOptions) -> Answering:
+    def answer_single[R](self, call: Unary[R], message: R, options: CallOptions) -> Answering:
         """Like ``answer``, for the only request of a stream, whose caller is already authenticated."""
 
         async def once_caught_up() -> object:
@@ -122,7 +122,7 @@ class Admission:
 
     # ---------------------------------------------------------------- checks
 
-    def _checked(self, call: Unary[R], message: R, options: CallOptions) -> Answering:
+    def _checked[R](self, call: Unary[R], message: R, options: CallOptions) -> Answering:
         self._check_call(message, options)
         return call(message)
 

@@ -13,16 +13,16 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterator
 from functools import partial
 from math import inf
-from typing import Any, TypeAlias
+from typing import Any
 
-Begin: TypeAlias = Callable[[], Coroutine[Any, Any, object]]
+type Begin = Callable[[], Coroutine[Any, Any, object]]
 """Returns a call's coroutine, or raises the error that the call ends with."""
 
-Answer: TypeAlias = Callable[[Any], object]
-Barrier: TypeAlias = Callable[[Iterator[Any]], Coroutine[Any, Any, Answer]]
+type Answer = Callable[[Any], object]
+type Barrier = Callable[[Iterator[Any]], Coroutine[Any, Any, Answer]]
 """Gets the requests that wait for it, and returns the function that then answers each of them."""
 
-OnDone: TypeAlias = Callable[["BatchedCall"], None]
+type OnDone = Callable[["BatchedCall"], None]
 
 
 class Batches:
@@ -32,7 +32,7 @@ class Batches:
         self._barrier = barrier
         self._newest: _Batch | None = None
 
-    def start(self, begin: Begin, seconds: float | None, on_done: OnDone) -> "BatchedCall":
+    def start(self, begin: Begin, seconds: float | None, on_done: OnDone) -> BatchedCall:
         """Run a call in the next batch, in a copy of the current context and for at most ``seconds``.
 
         ``on_done`` is called exactly once, and never from within ``start`` or ``BatchedCall.cancel``.
@@ -44,7 +44,7 @@ class Batches:
         batch.timeouts[call] = inf if seconds is None else seconds
         return call
 
-    def after_barrier(self, request: object, seconds: float | None, on_done: OnDone) -> "BatchedCall":
+    def after_barrier(self, request: object, seconds: float | None, on_done: OnDone) -> BatchedCall:
         """Like ``start``, for a call that is answered by the function that the barrier returns.
 
         That function runs in the context of the batch's first such call, as soon as the barrier has passed.
@@ -94,7 +94,7 @@ class _Batch:
         for call in self.at_barrier:
             yield call.request
 
-    def pass_barrier(self, barrier: "BatchedCall") -> None:
+    def pass_barrier(self, barrier: BatchedCall) -> None:
         calls, self.at_barrier, self.barrier = self.at_barrier, {}, None
         if barrier.error is None:
             self.answer = barrier.result()

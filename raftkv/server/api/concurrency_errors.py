@@ -49,12 +49,12 @@ def blocking_call(call: Unary[Any], streams: OpenStreams) -> Unary[Any]:
 def concurrency_stream(call: ServerStream[Any]) -> ServerStream[Any]:
     """Like ``concurrency_call``, for a method with a stream of responses."""
 
-    async def answer(message: object) -> AsyncGenerator[object, None]:
+    async def answer(message: object) -> AsyncGenerator[object]:
         try:
             async with aclosing(call(message)) as responses:
                 async for response in responses:
                     yield response
-        except (NodeStopped, LoginRequired):
+        except NodeStopped, LoginRequired:
             raise
         except RaftKvError as error:
             raise as_unknown(error) from error

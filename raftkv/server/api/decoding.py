@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from raftkv.errors import RaftKvError, TooManyCallBytes, TooManyOps, TooManyRequests, TooManyStreamBytes
 from raftkv.schema.auth import AuthenticateRequest, AuthUserAddRequest, AuthUserChangePasswordRequest
@@ -11,7 +11,6 @@ from raftkv.schema.size import encoded_size
 from raftkv.server.config import Config
 from raftkv.server.runtime.scheduler import Scheduler
 
-M = TypeVar("M")
 PauseReading = Callable[[], AbstractContextManager[None]]
 
 PARTS_PER_OPERATION = 16
@@ -79,7 +78,7 @@ QUEUED_CALL_BYTES = 4096
 """Memory that a queued call uses in addition to its request."""
 
 
-def decode_small(decode: Callable[[type[M], bytes, int], M], cls: type[M], data: bytes) -> M | None:
+def decode_small[M](decode: Callable[[type[M], bytes, int], M], cls: type[M], data: bytes) -> M | None:
     """Return a request that is small and valid. For any other return None: it needs a ``RequestDecoder``."""
     if type(data) is not bytes or len(data) > INLINE_DECODE_BYTES:  # a subclass is still compressed
         return None
@@ -102,7 +101,7 @@ class RequestDecoder:
         self.was_inline = False
         """Whether the last request was decoded immediately. Valid only until the caller's next ``await``."""
 
-    async def read(
+    async def read[M](
         self,
         decode: Callable[[type[M], bytes, int], M],
         cls: type[M],

@@ -59,7 +59,7 @@ async def wait_for_call(node: Node, request: type, message: object = None) -> No
             await node.streams.wait_for_leader(lambda: node.has_leader)  # without one, no lease expires
             seconds = KEEPALIVE_TIMEOUTS * node.config.election_timeout / 1000
         await _wait(node, seconds, is_repeated=is_repeated)
-    except (NoLeader, NotCaughtUp):
+    except NoLeader, NotCaughtUp:
         raise (BackupNotCaughtUp if request is SnapshotRequest else NotCaughtUp) from None
 
 
@@ -82,5 +82,5 @@ async def _wait(node: Node, seconds: float | None, *, is_repeated: bool) -> None
     try:
         async with asyncio.timeout(seconds), while_led:
             await node.read_barrier()
-    except (NoLeader, RequestTimedOut, TimeoutError):
+    except NoLeader, RequestTimedOut, TimeoutError:
         raise NotCaughtUp from None

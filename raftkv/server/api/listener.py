@@ -87,7 +87,7 @@ def connection_limit() -> int:
 class ProtocolDetector(asyncio.Protocol):
     """A new connection whose protocol is not known yet."""
 
-    def __init__(self, port: "ClientListener", now: float, serves: Serves = Serves.BOTH) -> None:
+    def __init__(self, port: ClientListener, now: float, serves: Serves = Serves.BOTH) -> None:
         self._listener = port
         self._serves = serves
         self._data = b""

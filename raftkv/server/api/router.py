@@ -197,7 +197,7 @@ class Router:
     def _is_root(self, options: CallOptions, *, is_gated: bool) -> bool:
         try:
             self._check_root(options, is_gated=is_gated)
-        except (RequestError, NotCaughtUp):
+        except RequestError, NotCaughtUp:
             return False
         return True
 

@@ -1,7 +1,7 @@
 """The routes from each API call to its service method, shared by the JSON gateway and gRPC."""
 
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
-from typing import Any, Generic, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from raftkv.schema.lease import LeaseKeepAliveRequest
 from raftkv.schema.methods import BLOCKING_REQUESTS, BY_PATH, METHODS, Kind, Method
@@ -10,10 +10,10 @@ from raftkv.server.api.call_metrics import CallCounts, CallMetrics
 from raftkv.server.api.concurrency_errors import blocking_call, concurrency_call, concurrency_stream
 from raftkv.server.api.short_calls import BATCHED_REQUESTS, ShortCalls
 from raftkv.server.node.node import Node
-from raftkv.server.service.services import MemberServices, R, ServerStream, Unary
+from raftkv.server.service.services import MemberServices, ServerStream, Unary
 
 
-class Route(NamedTuple, Generic[R]):
+class Route[R](NamedTuple):
     """A unary call: its request class, its service method and its counters.
 
     ``is_batched`` means that ``ShortCalls`` can serve it.
@@ -41,13 +41,13 @@ class DuplexRoute(NamedTuple):
     """
 
     request: type
-    call: Callable[[AsyncIterator[Any]], AsyncGenerator[Any, None]]
+    call: Callable[[AsyncIterator[Any]], AsyncGenerator[Any]]
     counts: CallCounts = CallCounts()
     once: Unary[Any] | None = None
-    batched: Callable[[AsyncIterator[list[Any]]], AsyncGenerator[tuple[Any, ...], None]] | None = None
+    batched: Callable[[AsyncIterator[list[Any]]], AsyncGenerator[tuple[Any, ...]]] | None = None
 
 
-AnyRoute: TypeAlias = Route[Any] | StreamRoute | DuplexRoute
+type AnyRoute = Route[Any] | StreamRoute | DuplexRoute
 
 
 class Routes:

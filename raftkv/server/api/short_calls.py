@@ -12,7 +12,7 @@ from raftkv.server.api.batches import Answer, BatchedCall, Batches, OnDone
 from raftkv.server.api.call_options import CallOptions
 from raftkv.server.node.node import Node
 from raftkv.server.service.kv import is_key_read
-from raftkv.server.service.services import MemberServices, R, Unary
+from raftkv.server.service.services import MemberServices, Unary
 
 BATCHED_REQUESTS = frozenset(
     {PutRequest, RangeRequest, DeleteRangeRequest, TxnRequest}
@@ -39,7 +39,7 @@ class ShortCalls:
             for linearizable in (False, True)
         }
 
-    def start(self, call: Unary[R], message: R, options: CallOptions, on_done: OnDone) -> BatchedCall:
+    def start[R](self, call: Unary[R], message: R, options: CallOptions, on_done: OnDone) -> BatchedCall:
         """Like ``Admission.answer``, in the next batch. ``on_done`` takes the outcome from its argument."""
         sharing = self._sharing_of(message)
         if sharing is not None and self._admission.passes_at_once(message, options):
@@ -66,6 +66,6 @@ class ShortCalls:
         return self._read_key
 
 
-async def _one_response(call: Unary[R], request: R, _equal_requests: object) -> Answer:
+async def _one_response[R](call: Unary[R], request: R, _equal_requests: object) -> Answer:
     response = await call(request)
     return lambda _: response

@@ -3,12 +3,11 @@
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from typing import TypeAlias
 
 from raftkv.server.api.call_options import address_of
 from raftkv.server.node.node import Node
 
-StreamScope: TypeAlias = AbstractAsyncContextManager[Callable[[Exception], None]]
+type StreamScope = AbstractAsyncContextManager[Callable[[Exception], None]]
 """The context manager that ``stream_scope`` returns."""
 
 

@@ -139,7 +139,7 @@ class JwtTokens:
             claims = self._jwt.decode(
                 token, self._public, algorithms=[self._options.method], options=SIGNATURE_ONLY
             )
-        except (self._jwt.PyJWTError, ValueError, RecursionError):  # RecursionError: a deeply nested header
+        except self._jwt.PyJWTError, ValueError, RecursionError:  # RecursionError: a deeply nested header
             raise InvalidAuthToken from None
         match claims:
             case {"username": str(user), "revision": int(revision)} if revision > 0:

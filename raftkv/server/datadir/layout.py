@@ -47,7 +47,7 @@ class DataDir:
         self.force_guard = f"{self.member}/{FORCE_GUARD}"
 
     @property
-    def of_import(self) -> "DataDir":
+    def of_import(self) -> DataDir:
         """The data directory of an import that is not finished."""
         return DataDir(f"{self.member}/{IMPORT}")
 
@@ -72,7 +72,7 @@ def names_in(directory: str | Path) -> list[str]:
     """Return the sorted names in a directory; none if it does not exist. Raises StorageError."""
     try:
         return sorted(path.name for path in Path(directory).iterdir())
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return []
     except OSError as error:
         raise StorageError(f"{directory}: list failed: {error.strerror or error}") from error

@@ -13,7 +13,7 @@ runbooks replace ``member/snap`` and ``member/wal`` together.
 
 import json
 from pathlib import Path
-from typing import NamedTuple, Self, TypeVar
+from typing import NamedTuple, Self
 
 from raftkv.errors import FormatTooNew, StorageError
 from raftkv.server.storage.records import Metadata
@@ -83,7 +83,7 @@ class ExclusionRecord(NamedTuple):
     reason: str
 
 
-Record = TypeVar("Record", IdentityRecord, OwnerRecord, ExclusionRecord)
+type Record = IdentityRecord | OwnerRecord | ExclusionRecord
 
 
 def encode_record(record: Record) -> bytes:
@@ -91,18 +91,18 @@ def encode_record(record: Record) -> bytes:
     return json.dumps({"version": FORMAT_VERSION, **record._asdict()}, indent=2).encode() + b"\n"
 
 
-def read_record(kind: type[Record], path: str) -> Record | None:
+def read_record[R: (IdentityRecord, OwnerRecord, ExclusionRecord)](kind: type[R], path: str) -> R | None:
     """Return the record in a file, or None if it has none. Raises StorageError and FormatTooNew."""
     try:
         with Path(path).open("rb") as file:
             data = file.read(MAX_RECORD_BYTES)
-    except (FileNotFoundError, NotADirectoryError, PermissionError):
+    except FileNotFoundError, NotADirectoryError, PermissionError:
         return None
     except OSError as error:
         raise StorageError(f"{path}: read failed: {error.strerror or error}") from error
     try:
         fields = json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if not isinstance(fields, dict):
         return None

@@ -6,7 +6,7 @@ raises BackupDamaged.
 
 import re
 from collections.abc import Iterator
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from raftkv.errors import FormatTooNew, RequestError
 from raftkv.schema import protobuf
@@ -24,9 +24,6 @@ from raftkv.server.state.mvcc.store import FIRST_REVISION
 from raftkv.server.state.mvcc.validate import MAX_LEASE_TTL
 from raftkv.server.state.mvcc.version_table import VersionTable, newest_of
 from raftkv.server.state.mvcc.versions import KEY, MOD, SUB, VERSION, Version, deletion
-
-M = TypeVar("M")
-Named = TypeVar("Named", UserRecord, RoleRecord)
 
 MAX_REVISION = (1 << 62) - 1
 """Limit for revisions and other counters, low enough that later writes never overflow 64 bits."""
@@ -99,7 +96,7 @@ class EtcdReader:
                 f"{self._name}: a backup of etcd {text.decode()}; this raftkv reads up to etcd {newest}"
             )
 
-    def _decode(self, cls: type[M], data: bytes, what: str) -> M:
+    def _decode[M](self, cls: type[M], data: bytes, what: str) -> M:
         if len(data) > MAX_RECORD_BYTES:
             raise self._database.damaged(f"{what} has {len(data)} bytes, and the limit is {MAX_RECORD_BYTES}")
         try:
@@ -185,7 +182,9 @@ class EtcdReader:
         is_used = bool(store.enabled or store.users or store.roles)
         store.revision = max(revision, auth.FIRST_REVISION + is_used)
 
-    def _auth_records(self, bucket: bytes, cls: type[Named], what: str) -> Iterator[Named]:
+    def _auth_records[Named: (UserRecord, RoleRecord)](
+        self, bucket: bytes, cls: type[Named], what: str
+    ) -> Iterator[Named]:
         for name, value in self._database.pairs(bucket):
             self._auth_bytes += len(value)
             if self._auth_bytes > MAX_AUTH_BYTES:

@@ -68,7 +68,7 @@ def read_restored(segments: Sequence[str]) -> RestoredCluster | None:
                 member = json.loads(protobuf.decode(_Wrapped, change).data)
                 urls = tuple(sorted(map(str, member["peerURLs"])))
                 members.append(MemberInfo(int(member["id"]), str(member["name"]), urls, (), is_learner=False))
-    except (RequestError, ValueError, LookupError, TypeError):
+    except RequestError, ValueError, LookupError, TypeError:
         return None
     if terms != [1] or own not in [one.id for one in members]:
         return None

@@ -3,7 +3,7 @@
 import heapq
 from collections.abc import Generator, Iterable, Iterator
 from itertools import chain
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 from raftkv.schema.auth import UserAddOptions
 from raftkv.schema.kv import KeyValue
@@ -25,9 +25,8 @@ RUN_ITEMS = 2048
 
 _CHUNK_ITEMS = 32
 
-Row = TypeVar("Row", bound=tuple[Any, ...])
 
-Pairs: TypeAlias = Iterable[tuple[bytes, bytes] | None]
+type Pairs = Iterable[tuple[bytes, bytes] | None]
 """The keys and values of a bucket in key order, with None wherever a step should end."""
 
 
@@ -134,7 +133,7 @@ def _leaves(pairs: Pairs) -> Iterator[list[tuple[bytes, bytes]]]:
     yield leaf
 
 
-def _sort(batches: Iterable[list[Row]]) -> Generator[None, None, Iterator[Row]]:
+def _sort[Row: tuple[Any, ...]](batches: Iterable[list[Row]]) -> Generator[None, None, Iterator[Row]]:
     """Sort rows in short runs, yielding after each batch. Return an iterator that merges the runs."""
     runs: list[Iterator[Row]] = []
     rows: list[Row] = []
@@ -147,7 +146,7 @@ def _sort(batches: Iterable[list[Row]]) -> Generator[None, None, Iterator[Row]]:
     return heapq.merge(*runs, _drain(_sorted_chunks(rows)))
 
 
-def _sorted_chunks(rows: list[Row]) -> list[tuple[Row, ...]]:
+def _sorted_chunks[Row: tuple[Any, ...]](rows: list[Row]) -> list[tuple[Row, ...]]:
     """Sort rows into small tuples, the last one first.
 
     The garbage collector stops tracking such tuples. It would visit a million rows in lists in one long step.
@@ -156,7 +155,7 @@ def _sorted_chunks(rows: list[Row]) -> list[tuple[Row, ...]]:
     return [tuple(rows[start : start + _CHUNK_ITEMS]) for start in range(0, len(rows), _CHUNK_ITEMS)][::-1]
 
 
-def _drain(chunks: list[tuple[Row, ...]]) -> Iterator[Row]:
+def _drain[Row: tuple[Any, ...]](chunks: list[tuple[Row, ...]]) -> Iterator[Row]:
     """Yield the rows and free each chunk, because freeing all of them at the end would be one long step."""
     while chunks:
         yield from chunks.pop()

@@ -118,7 +118,7 @@ class EventLog:
         for stream in self._streams:
             try:
                 print(f"{line}\n", end="", file=stream, flush=True)  # one write, which no thread can split
-            except (OSError, ValueError):  # ValueError: the stream is closed, or cannot encode the line
+            except OSError, ValueError:  # ValueError: the stream is closed, or cannot encode the line
                 self._failed_writes += 1
 
     def describe(self, event: Event) -> str:

@@ -156,7 +156,7 @@ def _open_log_file(path: str) -> int:
 def _stderr_descriptor() -> int | None:
     try:
         return sys.stderr.fileno() if sys.stderr else STDERR  # None if it was closed at startup
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

@@ -200,7 +200,7 @@ def entry_text(entry: Entry, name: NameOf) -> str:
         return ""
     try:
         configuration, _context = decode_configuration(entry.data)
-    except (PeerProtocolError, TypeError):
+    except PeerProtocolError, TypeError:
         return f"{len(entry.data)} bytes"
     groups = configuration._asdict().items()
     return ", ".join(f"{group} {' '.join(map(name, members))}" for group, members in groups if members)

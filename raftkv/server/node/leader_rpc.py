@@ -11,7 +11,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 import msgpack
 
@@ -82,7 +82,7 @@ class HashAt(NamedTuple):
     revision: int
 
 
-RpcRequest: TypeAlias = ChangeMembers | KeepAlive | TimeToLive | HashAt | KeepAliveBatch
+type RpcRequest = ChangeMembers | KeepAlive | TimeToLive | HashAt | KeepAliveBatch
 
 _KINDS: dict[int, type[RpcRequest]] = {
     1: ChangeMembers,
@@ -244,7 +244,7 @@ class LeaderRpc:
                 if leader == self._member_id:
                     return await self._handle(request)
                 return await self._send(leader, request, _seconds_until(deadline))
-            except (NotLeader, LeaderMoving):
+            except NotLeader, LeaderMoving:
                 await self._pause_before(deadline, NoLeader("none of the members contacted was the leader"))
 
     async def call_with_retry(self, request: RpcRequest, began: float | None = None) -> Any:
@@ -257,9 +257,9 @@ class LeaderRpc:
         while True:
             try:
                 return await self._attempt(request, deadline)
-            except (NotLeader, LeaderMoving):
+            except NotLeader, LeaderMoving:
                 await self._pause_before(deadline, NoLeader("none of the members contacted was the leader"))
-            except (PeerUnavailable, RequestTimedOut):
+            except PeerUnavailable, RequestTimedOut:
                 await self._pause_before(deadline, RequestTimedOut("the leader did not respond"))
 
     async def _attempt(self, request: RpcRequest, deadline: float) -> Any:

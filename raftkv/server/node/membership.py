@@ -75,7 +75,7 @@ class MembershipChanges:
             raise PeerProtocolError(f"inconsistent membership change: {member_change!r:.80}")
         try:
             self._check(member_change)
-        except (RequestError, ChangeRefused):
+        except RequestError, ChangeRefused:
             # This leader may be deposed or behind in applying. Reject only on up-to-date state.
             await self._read_barrier()
             self._check(member_change)

@@ -98,7 +98,7 @@ class BackgroundTask(NamedTuple):
     """A named coroutine that a node runs beside its Ready loop. If it raises, the node stops."""
 
     name: str
-    run: Callable[["Node"], Coroutine[Any, Any, None]]
+    run: Callable[[Node], Coroutine[Any, Any, None]]
 
 
 class Node:
@@ -703,7 +703,7 @@ class Node:
         )
 
 
-def _retrieve_exception(future: "asyncio.Future[Any]") -> None:
+def _retrieve_exception(future: asyncio.Future[Any]) -> None:
     """Mark a future's exception as retrieved, so that the event loop does not log it as unhandled."""
     if not future.cancelled():
         future.exception()

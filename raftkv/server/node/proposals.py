@@ -37,7 +37,7 @@ class Proposals:
     ``retry_seconds`` without a result.
     """
 
-    def __init__(self, context: NodeContext, waiters: "Waiters", *, retry_seconds: float) -> None:
+    def __init__(self, context: NodeContext, waiters: Waiters, *, retry_seconds: float) -> None:
         self._loop = asyncio.get_running_loop()
         self._core = context.core
         self._wal = context.wal
@@ -86,14 +86,14 @@ class Proposals:
             # An exception in the future refers to this frame. Break the cycle, so that the data is freed now.
             del waiter
 
-    def submit(self, waiter: "Waiter") -> None:
+    def submit(self, waiter: Waiter) -> None:
         """Pass a proposal to the core. While there is no leader, or the leader has no room, it is pending."""
         self.unbatched += 1
         try:
             waiter.submitted_at = self._loop.time()
             self._core.propose(waiter.data)
             waiter.proposed = True
-        except (NoLeader, LeaderMoving, TooManyRequests):
+        except NoLeader, LeaderMoving, TooManyRequests:
             waiter.proposed = False  # resubmitted at the next leader change or tick
         self._wake()
 

@@ -17,7 +17,6 @@ later one.
 from asyncio import AbstractEventLoop, Future
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from raftkv.errors import NodeStopped, NoLeader, RequestTimedOut
 from raftkv.raft import ReadState
@@ -25,7 +24,7 @@ from raftkv.raft import ReadState
 RETRY_TICKS = 5
 """Ticks (heartbeat intervals) after which a round without a read index is retried."""
 
-_Read: TypeAlias = tuple[float, Future[None]]  # its deadline, and the future that it awaits
+type _Read = tuple[float, Future[None]]  # its deadline, and the future that it awaits
 
 
 @dataclass(slots=True)

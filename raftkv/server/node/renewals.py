@@ -9,7 +9,7 @@ A follower's batch is one attempt. Each renewal keeps its own deadline and retri
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from raftkv.errors import NodeStopped
 
@@ -22,7 +22,7 @@ MAX_DELAY_SECONDS = 0.01
 The wait grows because each RPC in flight takes one of the connections that the leader accepts.
 """
 
-SendBatch: TypeAlias = Callable[[int, list[int], Callable[[], bool]], Awaitable[Sequence[int | None]]]
+type SendBatch = Callable[[int, list[int], Callable[[], bool]], Awaitable[Sequence[int | None]]]
 """Sends renewals (leader, leases, whether a caller still waits), and returns one result for each lease."""
 
 

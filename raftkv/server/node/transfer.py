@@ -109,7 +109,7 @@ class LeadershipTransfer:
         target = max(voters)[-1]
         try:
             self.transfer_to(target)
-        except (NotLeader, BadTransferee):
+        except NotLeader, BadTransferee:
             return False
         self._tried[target] = self._clock()
         return True

@@ -121,7 +121,7 @@ def _decode_fast(data: bytes) -> Message | None:
             return None
         if type_ is AppendEntries:
             return _decode_append_fast(fields)
-    except (ValueError, TypeError, LookupError, RecursionError, msgpack.UnpackException):
+    except ValueError, TypeError, LookupError, RecursionError, msgpack.UnpackException:
         return None
     return None if min(fields) < 0 else type_(*fields)
 
@@ -252,7 +252,7 @@ def _check_configuration(data: bytes) -> None:
         if fits:
             for read in (_read_integers, _read_integers, _read_integers, _read_bytes):
                 read(unpacker)
-    except (_Malformed, ValueError, msgpack.UnpackException, RecursionError):
+    except _Malformed, ValueError, msgpack.UnpackException, RecursionError:
         fits = False
     if not fits or unpacker.tell() != len(data):
         raise PeerProtocolError(f"AppendEntries: not a configuration: {data[:40]!r}")

@@ -227,7 +227,7 @@ class PeerServer:
             raise Refused(503, f"{MAX_STREAMS} streams are open already", hello.source)
         return hello, receiver
 
-    async def _serve_stream(self, frames: "_FrameParser", hello: Hello) -> str:
+    async def _serve_stream(self, frames: _FrameParser, hello: Hello) -> str:
         """Serve a stream as the peer's current one until it ends; return the protocol error, or ""."""
         task = asyncio.current_task()
         assert task is not None

@@ -157,7 +157,7 @@ async def _read_body(request: web.BaseRequest, seconds: float) -> bytes:
     try:
         async with asyncio.timeout(seconds):
             return await request.content.readexactly(length)
-    except (TimeoutError, asyncio.IncompleteReadError):
+    except TimeoutError, asyncio.IncompleteReadError:
         raise Refused(408, f"the RPC body did not arrive within {seconds} s") from None
 
 

@@ -12,11 +12,9 @@ import gc
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from raftkv.server.state.mvcc.slicing import Pauses, Sliced
-
-T = TypeVar("T")
 
 FREEZE_SLICES: Final = 200
 """Slices between two freezes: 100,000 keys. Freezing is rare because frozen cycles are never freed."""
@@ -50,7 +48,7 @@ def gc_suspended() -> Iterator[None]:
         gc.enable()
 
 
-def freezing(work: Sliced[T]) -> Sliced[T]:
+def freezing[T](work: Sliced[T]) -> Sliced[T]:
     """Run sliced work, and now and then exempt all existing objects from later collections.
 
     Each deleted key gets a list of versions, and a full collection over a million of them takes 400 ms.
@@ -84,7 +82,7 @@ def forget_frames(error: BaseException | None) -> None:
         error = error.__context__
 
 
-def forget_cancellation(task: "asyncio.Task[Any]") -> None:
+def forget_cancellation(task: asyncio.Task[Any]) -> None:
     """Done callback that drops the frames of a cancelled task which nobody awaits.
 
     The task keeps its CancelledError, and so these frames. An ``asyncio.timeout`` in them refers to the task.

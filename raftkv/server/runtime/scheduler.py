@@ -21,13 +21,11 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from enum import Enum, auto
 from math import inf
-from typing import Final, TypeVar
+from typing import Final
 
 from raftkv.errors import TooManyWrites
 from raftkv.schema.kv import TxnResponse
 from raftkv.server.state.mvcc.slicing import Pauses, Sliced
-
-T = TypeVar("T")
 
 SMALL_REQUEST_SECONDS: Final = 0.1
 """How long a small request makes expensive work back off. Its client is likely to send another one soon."""
@@ -135,7 +133,7 @@ class Scheduler:
         """Wait until the caller may run its next slice. Always yields to the event loop."""
         await self.turn(lane)
 
-    async def run(self, work: Sliced[T]) -> T:
+    async def run[T](self, work: Sliced[T]) -> T:
         """Run sliced work and return its result: the first slice immediately, each later one in its turn."""
         pauses = Pauses(work)
         for _ in pauses:

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from hashlib import sha256
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from raftkv.errors import (
     AuthFailed,
@@ -37,8 +37,6 @@ from raftkv.server.service.header import current_header, fill_header
 from raftkv.server.state.auth.store import AuthStore, Principal
 from raftkv.server.state.commands import GrantToken
 from raftkv.server.state.mvcc.bounds import bounds
-
-T = TypeVar("T")
 
 TOKEN_CHARS: Final = 16
 MAX_PASSWORD_BYTES: Final = 72
@@ -299,6 +297,6 @@ def _bcrypt(password: bytes, cost: int) -> str:
     return bcrypt.hashpw(password, bcrypt.gensalt(cost)).decode("ascii")
 
 
-async def _in_thread(call: Callable[..., T], *arguments: Any) -> T:
+async def _in_thread[T](call: Callable[..., T], *arguments: Any) -> T:
     """Run a slow function in a thread, so that it does not block the event loop."""
     return await asyncio.to_thread(call, *arguments)  # noqa: TID251 - it touches no node state

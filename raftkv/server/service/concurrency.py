@@ -89,7 +89,7 @@ class Events:
 
     async def of(
         self, key: bytes, range_end: bytes, start_revision: int
-    ) -> AsyncGenerator[tuple[ResponseHeader, Event], None]:
+    ) -> AsyncGenerator[tuple[ResponseHeader, Event]]:
         """Yield each event in a range from a revision on, with the header of its watch response.
 
         Never returns. Raises Compacted, LoginRequired, and the errors of a caller who may not read the range.
@@ -148,12 +148,12 @@ class WaitQueue:
             while view.older is not None:
                 await self._wait_deleted(view.older.key, view.header.revision + 1)
                 view = await self._read(ticket)
-        except (AuthOldRevision, InvalidAuthToken, PermissionDenied, UserEmpty):
+        except AuthOldRevision, InvalidAuthToken, PermissionDenied, UserEmpty:
             # After these errors a client may log in and return with the same lease. That is safe only if
             # the key is certainly gone, so the error of a failed withdrawal takes their place.
             await self._leave(ticket)
             raise
-        except (asyncio.CancelledError, RaftKvError):
+        except asyncio.CancelledError, RaftKvError:
             with suppress(RaftKvError):
                 await self._leave(ticket)
             raise

@@ -71,7 +71,7 @@ class ElectionService:
             raise ElectionNoLeader
         return LeaderResponse(first.header, first.kvs[0])
 
-    async def observe(self, request: LeaderRequest) -> AsyncGenerator[LeaderResponse, None]:
+    async def observe(self, request: LeaderRequest) -> AsyncGenerator[LeaderResponse]:
         """Yield the current leader, then each new value and each new leader.
 
         Waits while there is no leader.

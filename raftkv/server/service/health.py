@@ -14,7 +14,7 @@ async def check(request: HealthCheckRequest) -> HealthCheckResponse:
     return HealthCheckResponse(ServingStatus.SERVING)
 
 
-async def watch(request: HealthCheckRequest) -> AsyncGenerator[HealthCheckResponse, None]:
+async def watch(request: HealthCheckRequest) -> AsyncGenerator[HealthCheckResponse]:
     """Yield the status once, then keep the stream open: the status never changes."""
     yield HealthCheckResponse(ServingStatus.SERVICE_UNKNOWN if request.service else ServingStatus.SERVING)
     await asyncio.get_running_loop().create_future()

@@ -114,7 +114,7 @@ class KvService:
         fill_header(response.header, self._node)
         return response
 
-    async def range_stream(self, request: RangeRequest) -> AsyncGenerator[RangeStreamResponse, None]:
+    async def range_stream(self, request: RangeRequest) -> AsyncGenerator[RangeStreamResponse]:
         """Read a range in chunks, all at one revision. Merged, they are the response of ``range``.
 
         A chunk is read when the client has taken the one before. Nothing is pinned meanwhile, so a slow

@@ -92,7 +92,7 @@ class LeaseService:
 
     async def keep_alive(
         self, requests: AsyncIterator[LeaseKeepAliveRequest]
-    ) -> AsyncGenerator[LeaseKeepAliveResponse, None]:
+    ) -> AsyncGenerator[LeaseKeepAliveResponse]:
         """Renew a lease for each request. An unknown or expired lease gets TTL 0, which is not an error.
 
         As in etcd, the header is taken before the renewal. So a lease that is seen revoked at some revision
@@ -181,7 +181,7 @@ class LeaseService:
 
     async def keep_alive_batches(
         self, batches: AsyncIterator[list[LeaseKeepAliveRequest]]
-    ) -> AsyncGenerator[tuple[LeaseKeepAliveResponse, ...], None]:
+    ) -> AsyncGenerator[tuple[LeaseKeepAliveResponse, ...]]:
         """Like ``keep_alive``, for requests that arrived together: they share a confirmation of leadership.
 
         From the first lease that has to wait for a log entry, the rest of a batch is renewed one by one. So

@@ -166,17 +166,17 @@ class MaintenanceService:
         metrics.defragmentations.observe(metrics.now() - begin)
         return DefragmentResponse()
 
-    def snapshot(self, request: SnapshotRequest) -> AsyncGenerator[SnapshotResponse, None]:
+    def snapshot(self, request: SnapshotRequest) -> AsyncGenerator[SnapshotResponse]:
         """Stream a backup in raftkv's format. See ``_stream_backup``."""
         return self._stream_backup(self._node.backup)
 
-    def etcd_snapshot(self, request: SnapshotRequest) -> AsyncGenerator[SnapshotResponse, None]:
+    def etcd_snapshot(self, request: SnapshotRequest) -> AsyncGenerator[SnapshotResponse]:
         """Stream a backup in etcd's format. See ``_stream_backup``."""
         return self._stream_backup(self._node.etcd_backup, STORAGE_VERSION)
 
     async def _stream_backup(
         self, write_backup: Callable[[], AbstractAsyncContextManager[Backup]], version: str = ""
-    ) -> AsyncGenerator[SnapshotResponse, None]:
+    ) -> AsyncGenerator[SnapshotResponse]:
         """Stream a backup of the current state in chunks, padded to a whole sector, followed by its SHA-256.
 
         ``version`` names the etcd that can restore it, if any can.

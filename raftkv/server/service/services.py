@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from operator import attrgetter
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 from raftkv.schema.methods import Method
 from raftkv.server.node.node import Node
@@ -17,12 +17,11 @@ from raftkv.server.service.lock import LockService
 from raftkv.server.service.maintenance import MaintenanceService
 from raftkv.server.service.watch import WatchService
 
-R = TypeVar("R")
-Answering: TypeAlias = Coroutine[Any, Any, object]
-Unary: TypeAlias = Callable[[R], Answering]
+type Answering = Coroutine[Any, Any, object]
+type Unary[R] = Callable[[R], Answering]
 """A service method that takes a request of class ``R`` and returns one response."""
 
-ServerStream: TypeAlias = Callable[[R], AsyncGenerator[object, None]]
+type ServerStream[R] = Callable[[R], AsyncGenerator[object]]
 """A service method that takes a request of class ``R`` and yields many responses."""
 
 

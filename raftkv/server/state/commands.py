@@ -11,7 +11,7 @@ version or kind stops before applying the entry, because skipping it would make 
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 import msgpack
 
@@ -127,7 +127,7 @@ class GrantToken:
     secret: str = ""
 
 
-CommandRequest: TypeAlias = (
+type CommandRequest = (
     PutRequest
     | DeleteRangeRequest
     | TxnRequest
@@ -288,7 +288,7 @@ def is_command(data: bytes) -> bool:
     """
     try:
         check_write(decode_command(data).request)
-    except (FormatTooNew, PeerProtocolError, RequestError, RecursionError):
+    except FormatTooNew, PeerProtocolError, RequestError, RecursionError:
         return False
     return True
 

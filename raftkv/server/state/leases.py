@@ -120,7 +120,7 @@ class Leases:
         """Mark all leases as granted at ``index``. Used when restoring a backup, which starts a new log."""
         self._granted_at = dict.fromkeys(self._granted, index)
 
-    def dump(self) -> "LeasesDump":
+    def dump(self) -> LeasesDump:
         """See ``Section``: copies three dicts of integers, about 6 ms for 100,000 leases."""
         return LeasesDump(self._granted.copy(), self._granted_at.copy(), self._remaining.copy())
 

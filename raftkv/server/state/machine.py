@@ -16,7 +16,6 @@ of the class apply very large commands in slices; skip them on a first reading.
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from raftkv.errors import RequestError
 from raftkv.schema.auth import AuthenticateResponse
@@ -62,7 +61,7 @@ from raftkv.server.state.sections import digest_of
 from raftkv.server.state.snapshot import SnapshotLoader, SnapshotView
 from raftkv.server.state.state import State
 
-CommandResponse: TypeAlias = (
+type CommandResponse = (
     PutResponse
     | DeleteRangeResponse
     | TxnResponse
@@ -78,10 +77,10 @@ CommandResponse: TypeAlias = (
 )
 
 
-IsAwaited: TypeAlias = Callable[[RequestId], bool]
+type IsAwaited = Callable[[RequestId], bool]
 """Returns whether a client of this member is waiting for the response to a request."""
 
-LeaseRequest: TypeAlias = LeaseGrantRequest | LeaseRevokeRequest | ExpireLease | CheckpointLeases
+type LeaseRequest = LeaseGrantRequest | LeaseRevokeRequest | ExpireLease | CheckpointLeases
 
 
 @dataclass(slots=True)

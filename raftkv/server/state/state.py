@@ -60,7 +60,7 @@ class State:
             self.storage_ids,
         )
 
-    def swap(self, other: "State") -> None:
+    def swap(self, other: State) -> None:
         """Swap all state with ``other``, in constant time."""
         mine, its = dict(vars(self)), dict(vars(other))  # all attributes, so none can be missed
         vars(self).update(its)

@@ -26,13 +26,11 @@ from concurrent.futures import Future
 from functools import partial
 from pathlib import Path
 from time import perf_counter
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from raftkv.errors import DataDirInUse, NoSpace, StorageError
 from raftkv.platform import files, forks, processes
 from raftkv.thread_pool import ThreadPool
-
-T = TypeVar("T")
 
 ZEROS = bytes(1 << 20)
 """1 MiB of zeros: the contents of unused space, written in steps where preallocation is unsupported."""
@@ -219,7 +217,7 @@ class FileDisk:
         else:
             self._average_seconds += _AVERAGE_WEIGHT * (took - self._average_seconds)
 
-    async def _run(self, action: str, path: str, call: Callable[[], T]) -> T:
+    async def _run[T](self, action: str, path: str, call: Callable[[], T]) -> T:
         """Run ``call`` on the worker thread, converting OSError to StorageError."""
         self._in_flight += 1
         try:
@@ -329,10 +327,10 @@ class _OpenFile:
             raise
         self.syncs += 1
 
-    async def _run(self, action: str, call: Callable[[], T]) -> T:
+    async def _run[T](self, action: str, call: Callable[[], T]) -> T:
         return await self._disk._run(action, self._path, lambda: self._checked(call))  # noqa: SLF001
 
-    def _checked(self, call: Callable[[], T]) -> T:
+    def _checked[T](self, call: Callable[[], T]) -> T:
         """Run ``call`` unless an fsync has failed. The check is made late, so that queued calls fail too."""
         if self._failed:
             raise OSError(errno.EIO, "an earlier sync of this file failed")
@@ -346,7 +344,7 @@ def lock_holder(path: str) -> int | None:
     """
     try:
         pid = int(Path(path).read_text("ascii"))
-    except (FileNotFoundError, PermissionError, ValueError):
+    except FileNotFoundError, PermissionError, ValueError:
         return None
     return pid if processes.is_running(pid) else None
 

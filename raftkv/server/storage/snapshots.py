@@ -49,7 +49,7 @@ class UnpublishedSnapshot:
     ``ref`` is set once the file is complete and durable.
     """
 
-    def __init__(self, owner: "SnapshotDirectory", path: str, file: File) -> None:
+    def __init__(self, owner: SnapshotDirectory, path: str, file: File) -> None:
         self.path = path
         self.file = file
         self.ref: SnapshotRef | None = None
@@ -88,7 +88,7 @@ class SnapshotDraft(UnpublishedSnapshot):
     Both can raise ``StorageError``. After ``NoSpace`` the file has been removed.
     """
 
-    def __init__(self, owner: "SnapshotDirectory", path: str, file: File, meta: SnapshotMeta) -> None:
+    def __init__(self, owner: SnapshotDirectory, path: str, file: File, meta: SnapshotMeta) -> None:
         super().__init__(owner, path, file)
         self._snapshot = meta.snapshot
         self._encoder = SnapshotEncoder(meta)
@@ -130,7 +130,7 @@ class ScratchFile(UnpublishedSnapshot):
 class IncomingSnapshot(UnpublishedSnapshot):
     """A snapshot being received in chunks. ``offset`` is the byte offset of the next chunk."""
 
-    def __init__(self, owner: "SnapshotDirectory", path: str, file: File, wanted: SnapshotRef) -> None:
+    def __init__(self, owner: SnapshotDirectory, path: str, file: File, wanted: SnapshotRef) -> None:
         super().__init__(owner, path, file)
         self.wanted = wanted
         self.offset = 0
@@ -155,7 +155,7 @@ class IncomingSnapshot(UnpublishedSnapshot):
         await self._write_at(offset, data)
         self.offset += len(data)
 
-    async def blocks(self) -> AsyncGenerator[Block, None]:
+    async def blocks(self) -> AsyncGenerator[Block]:
         """Yield the received blocks. They are verified only once the iteration has finished.
 
         Raises SnapshotDamaged or FormatTooNew, after removing the file.
@@ -164,7 +164,7 @@ class IncomingSnapshot(UnpublishedSnapshot):
             async with aclosing(_verified(self.file, self.path, self.wanted)) as blocks:
                 async for block in blocks:
                     yield block
-        except (SnapshotDamaged, FormatTooNew):
+        except SnapshotDamaged, FormatTooNew:
             await self.discard()
             raise
         self._verified = True
@@ -190,7 +190,7 @@ class SnapshotReader:
         self._readable = disk
         self._directory = directory
 
-    async def read(self, ref: SnapshotRef, suffix: str = "") -> AsyncGenerator[Block, None]:
+    async def read(self, ref: SnapshotRef, suffix: str = "") -> AsyncGenerator[Block]:
         """Yield the blocks of a snapshot. They are verified only once the iteration has finished.
 
         ``suffix`` follows the file's usual name. Raises SnapshotDamaged if the file is missing, unreadable,
@@ -244,7 +244,7 @@ class SnapshotReader:
             async with aclosing(self.read(ref, suffix)) as blocks:
                 async for _ in blocks:
                     pass
-        except (SnapshotDamaged, FormatTooNew):
+        except SnapshotDamaged, FormatTooNew:
             return False
         return True
 
@@ -378,7 +378,7 @@ class SnapshotDirectory(SnapshotReader):
         return await self._disk.create(self._path(name))
 
 
-async def _verified(file: ReadableFile, path: str, ref: SnapshotRef) -> AsyncGenerator[Block, None]:
+async def _verified(file: ReadableFile, path: str, ref: SnapshotRef) -> AsyncGenerator[Block]:
     """Yield the blocks of an open file, while verifying that the whole file matches ``ref``."""
     if (size := await file.size()) != ref.size:
         raise SnapshotDamaged(path, min(size, ref.size), f"it has {size} bytes where it had {ref.size}")

@@ -138,7 +138,7 @@ class Wal:
         *,
         snapshot: SnapshotRef | None = None,
         segment_bytes: int = SEGMENT_BYTES,
-    ) -> tuple["Wal", Recovered]:
+    ) -> tuple[Wal, Recovered]:
         """Atomically create a WAL that holds ``entries``, and open it.
 
         If ``snapshot`` is given, its file must be durable and ``entries`` must follow it. Raises
@@ -167,7 +167,7 @@ class Wal:
     @classmethod
     async def open(
         cls, disk: Disk, directory: str, *, segment_bytes: int = SEGMENT_BYTES
-    ) -> tuple["Wal", Recovered]:
+    ) -> tuple[Wal, Recovered]:
         """Open the WAL in ``directory`` and recover its contents. Everything returned is durable.
 
         Raises ``StorageCorrupt`` if data that was once durable is corrupt. Also raises ``FormatTooNew``,
@@ -184,7 +184,7 @@ class Wal:
     @classmethod
     async def resume(
         cls, disk: Disk, directory: str, lock: Lock, log: RecoveredLog, *, segment_bytes: int
-    ) -> tuple["Wal", Recovered]:
+    ) -> tuple[Wal, Recovered]:
         """Repair a log that ``read_log`` has read, and continue it. The WAL releases ``lock`` when it closes.
 
         Everything returned is durable. Raises ``NoSpace`` and ``StorageError``.

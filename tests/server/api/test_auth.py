@@ -213,7 +213,7 @@ async def test_async_client_logs_in_again_for_calls_and_streams(port: int, node:
         assert found.value == b"1"
 
 
-async def waiting_for_a_lock(port: int, node: FakeNode, token: str) -> "asyncio.Task[dict[str, Any]]":
+async def waiting_for_a_lock(port: int, node: FakeNode, token: str) -> asyncio.Task[dict[str, Any]]:
     """Let one lease hold the lock and another one wait for it."""
     await post(port, "lease/grant", {"ID": 8, "TTL": 60}, token)
     await post(port, "lock/lock", {"name": "bA==", "lease": 7}, token)

@@ -66,7 +66,7 @@ async def test_a_waiter_cancelled_at_its_turn_passes_the_mutex_on() -> None:
 async def test_the_limit_applies_per_user_and_address() -> None:
     queue = LoginQueue(2)
 
-    def log_in(address: str, user: str, password: int) -> "asyncio.Task[bool]":
+    def log_in(address: str, user: str, password: int) -> asyncio.Task[bool]:
         return asyncio.create_task(
             queue.check(address, user, password, lambda: asyncio.sleep(0, result=True))
         )

@@ -81,7 +81,7 @@ async def running(flags, **changes):
     before = describe_files(*directories)
     try:
         started = await start(config)
-    except (DataDirInUse, NoSpace):
+    except DataDirInUse, NoSpace:
         raise  # another member is writing there, or the start was not refused but failed
     except RaftKvError as error:
         assert_unchanged(before, describe_files(*directories))

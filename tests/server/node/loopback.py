@@ -186,7 +186,7 @@ class LoopbackCluster:
         self.running: dict[int, Running] = {}
         self._settings = {"heartbeat_interval": 10, "election_timeout": 100, **settings}
 
-    async def __aenter__(self) -> "LoopbackCluster":
+    async def __aenter__(self) -> LoopbackCluster:
         for member in self.ids:
             await self.start(member)
         return self

@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import closing
 from functools import wraps
-from typing import ParamSpec
 
 import pytest
 from hypothesis import given
@@ -30,8 +29,6 @@ from raftkv.server.node.outbound import (
 )
 
 pytestmark = pytest.mark.quick
-
-P = ParamSpec("P")
 
 
 def append(peer: int, first: int, count: int = 1, *, term: int = 1, size: int = 1) -> AppendEntries:
@@ -81,7 +78,7 @@ class Leader:
             self.outbound.received(ack(peer, self.last))
 
 
-def in_simulated_time(test: Callable[P, Awaitable[None]]) -> Callable[P, None]:
+def in_simulated_time[**P](test: Callable[P, Awaitable[None]]) -> Callable[P, None]:
     @wraps(test)
     def run(*given: P.args, **named: P.kwargs) -> None:
         with closing(SimLoop()) as loop:

@@ -27,14 +27,14 @@ class Harness:
     def wake(self) -> None:
         self.barrier.start_round()
 
-    async def read(self) -> "asyncio.Task[None]":
+    async def read(self) -> asyncio.Task[None]:
         task = asyncio.create_task(self.barrier.wait())
         await asyncio.sleep(0)
         self.barrier.start_round()
         return task
 
 
-async def is_done(task: "asyncio.Task[None]") -> bool:
+async def is_done(task: asyncio.Task[None]) -> bool:
     await asyncio.sleep(0)
     return task.done()
 

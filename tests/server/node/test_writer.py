@@ -355,7 +355,7 @@ async def test_crash_at_any_io_call_on_a_full_disk_keeps_every_acknowledgement()
                 member.check = sent.extend
                 waited += await full_and_free_again(member)
             ended = not disk.fenced
-        except (DiskCrashed, StorageError):
+        except DiskCrashed, StorageError:
             assert disk.fenced
         for outcome in PowerLoss:
             await check_promises(disk.power_loss(outcome, crash_at), sent)

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import aclosing
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -27,8 +27,6 @@ from tests.server.service.fleet import add_fleet, deliver, load
 from tests.server.state.requests import read
 
 pytestmark = pytest.mark.quick
-
-T = TypeVar("T")
 
 
 class Services:
@@ -56,7 +54,7 @@ async def services(node: FakeNode) -> Services:
     return Services(node)
 
 
-async def waiting(call: Coroutine[Any, Any, T]) -> "asyncio.Task[T]":
+async def waiting[T](call: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
     """Start a call and run it until it blocks."""
     task = asyncio.create_task(call)
     for _ in range(50):
@@ -65,7 +63,7 @@ async def waiting(call: Coroutine[Any, Any, T]) -> "asyncio.Task[T]":
     return task
 
 
-async def cancel(task: "asyncio.Task[Any]") -> None:
+async def cancel(task: asyncio.Task[Any]) -> None:
     task.cancel()
     with pytest.raises(asyncio.CancelledError):
         await task

@@ -240,7 +240,7 @@ def test_arbitrary_block_bytes_are_loaded_or_rejected(data: st.DataObject) -> No
             loader.add(*block)
         while loader.finish_step():
             pass
-    except (PeerProtocolError, FormatTooNew):
+    except PeerProtocolError, FormatTooNew:
         return
     loader.state.store.table.count_live(b"", None)
     assert loader.state.applied_index > 0

@@ -78,7 +78,7 @@ class Model(NamedTuple):
         """Index of the oldest registered snapshot, or 0."""
         return self.snapshots[0].snapshot.index if self.snapshots else 0
 
-    def after(self, writes: Sequence[Write]) -> "Model":
+    def after(self, writes: Sequence[Write]) -> Model:
         """Return the model once ``writes`` are durable."""
         term, vote, entries, snapshots = self
         for write in writes:
@@ -91,7 +91,7 @@ class Model(NamedTuple):
             entries += write.entries
         return Model(term, vote, entries, snapshots)
 
-    def marked(self, kept: Sequence[SnapshotRef]) -> "Model":
+    def marked(self, kept: Sequence[SnapshotRef]) -> Model:
         """Return the model after ``kept`` are registered."""
         oldest = kept[0].snapshot.index
         entries = tuple(entry for entry in self.entries if entry.index > oldest)

@@ -155,7 +155,7 @@ async def test_files_and_directories_are_private_to_the_owner(real: FileDisk) ->
     }
 
 
-def start_holder(program: str) -> "subprocess.Popen[bytes]":
+def start_holder(program: str) -> subprocess.Popen[bytes]:
     return subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 
 

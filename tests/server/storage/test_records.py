@@ -229,7 +229,7 @@ RECORDS = st.one_of(
 def test_any_records_give_entries_in_order_or_a_typed_error(payload: bytes) -> None:
     try:
         replay = replay_of(payload)
-    except (BadFrame, FormatTooNew):
+    except BadFrame, FormatTooNew:
         return
     assert [entry.index for entry in replay.entries] == list(
         range(replay.base_index + 1, replay.last_index + 1)
@@ -280,6 +280,6 @@ def test_arbitrary_bytes_decode_as_a_segment_header_or_are_refused(data: bytes, 
         data = b"raftkvwl" + crc32(length + data).to_bytes(4, "little") + length + data
     try:
         header, end = decode_segment_header(data)
-    except (BadFrame, FormatTooNew):
+    except BadFrame, FormatTooNew:
         return
     assert data[:end] == encode_segment_header(header)

@@ -231,6 +231,6 @@ def test_any_bytes_are_a_snapshot_or_refused(start: bytes, parts: list[bytes], s
     data = b"".join([start, *parts])
     try:
         meta, _ = decoded(data, step)
-    except (SnapshotDamaged, FormatTooNew):
+    except SnapshotDamaged, FormatTooNew:
         return
     assert meta is not None

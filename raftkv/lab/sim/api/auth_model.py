@@ -42,7 +42,7 @@ class AuthModel:
     roles: dict[str, dict[tuple[bytes, bytes], int]] = field(default_factory=dict)
     tokens: dict[str, str] = field(default_factory=dict)
 
-    def copy(self) -> "AuthModel":
+    def copy(self) -> AuthModel:
         """Return a copy that shares nothing with this one."""
         users = {name: User(user.hashed, set(user.roles)) for name, user in self.users.items()}
         roles = {name: dict(granted) for name, granted in self.roles.items()}

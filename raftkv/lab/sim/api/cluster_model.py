@@ -28,7 +28,7 @@ class ClusterModel:
         """Return whether a member was added as a learner, and has not been promoted."""
         return member in self.members and self.members[member].is_learner
 
-    def after_configuration(self, context: bytes) -> "ClusterModel":
+    def after_configuration(self, context: bytes) -> ClusterModel:
         """Return the records after a configuration entry."""
         change = decode_context(context)
         if not isinstance(change, MemberChange):  # the first entry, which lists the founding members
@@ -46,7 +46,7 @@ class ClusterModel:
         }
         return ClusterModel(members, storage_ids, self.level)
 
-    def after_record(self, record: ClusterRecord, term: int) -> "ClusterModel":
+    def after_record(self, record: ClusterRecord, term: int) -> ClusterModel:
         """Return the records after a command in an entry of ``term``."""
         match record:
             case PublishMember() if record.id in self.members:

@@ -165,7 +165,7 @@ class State:
         self.leases: dict[int, Lease] = {}
         self.alarms: frozenset[tuple[int, int]] = frozenset()
 
-    def successor(self) -> "State":
+    def successor(self) -> State:
         """Return a copy to apply the next command to. The copies share the store's append-only history."""
         after = copy(self)
         after.store, after.leases = copy(self.store), dict(self.leases)

@@ -59,16 +59,14 @@ class Sessions:
         self._tasks: dict[asyncio.Task[None] | None, list[str]] = {}  # each with its remarks
         self._watch_remarks: dict[int, list[str]] = {}  # by the number of a call on a watch stream
 
-    def start(
-        self, work: Coroutine[Any, Any, None], remarks: list[str] | None = None
-    ) -> "asyncio.Task[None]":
+    def start(self, work: Coroutine[Any, Any, None], remarks: list[str] | None = None) -> asyncio.Task[None]:
         """Run a session in the background. A request that it gives up is described in ``remarks``."""
         task = asyncio.create_task(work)
         task.add_done_callback(self._ended)
         self._tasks[task] = [] if remarks is None else remarks
         return task
 
-    def _ended(self, task: "asyncio.Task[None]") -> None:
+    def _ended(self, task: asyncio.Task[None]) -> None:
         if not task.cancelled() and (error := task.exception()) is not None:
             self._world.fail("simulator", f"a session of c{self._client} failed: {describe_error(error)}")
 

@@ -134,7 +134,7 @@ def _set_field(message: Any, word: str, revision: int) -> list[Any]:
         )
     try:
         value = _value(spec, text, revision)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise ConfigError(f"{text!r} is not a valid {name}") from None
     if spec.repeated:
         getattr(message, name).append(value)

@@ -6,7 +6,7 @@ Reading a copy takes about a millisecond and affects nothing else.
 
 from collections.abc import Coroutine, Sequence
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 from raftkv.errors import FormatTooNew, SnapshotDamaged, StorageCorrupt
 from raftkv.lab.sim.faults.damage import DAMAGE_KINDS, damage
@@ -18,8 +18,6 @@ from raftkv.server.node.snapshots.restore import load_newest
 from raftkv.server.storage.recovery import RecoveredLog, read_log
 from raftkv.server.storage.replay import Replay
 from raftkv.server.storage.snapshots import SnapshotReader, snapshot_name
-
-T = TypeVar("T")
 
 CHECK = "damaged copy"
 
@@ -65,7 +63,7 @@ def _damage_wal(disk: SimDisk, intact: Replay, random: Random) -> str | None:
         hit = damage(copy, "wal", kind, random, target)
         try:
             found = read_wal(copy)
-        except (StorageCorrupt, FormatTooNew):
+        except StorageCorrupt, FormatTooNew:
             continue
         if _content(found) != _content(intact):
             ends = f"its log ends at index {found.last_index}, the intact one at {intact.last_index}"
@@ -109,7 +107,7 @@ def read_wal(disk: SimDisk, into: RecoveredLog | None = None) -> Replay:
     return _complete(read_log(disk, LOG, into=into)).replay
 
 
-def _complete(work: Coroutine[Any, Any, T]) -> T:
+def _complete[T](work: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine outside the event loop. It may only yield, as the calls of a copied disk do."""
     try:
         while True:

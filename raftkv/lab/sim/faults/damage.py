@@ -133,7 +133,7 @@ def last_batch(disk: SimDisk, segments: Sequence[str]) -> tuple[int, int]:
         content = bytes(disk.content(segments[number]))
         try:
             header, begin = decode_segment_header(content)
-        except (BadFrame, FormatTooNew):
+        except BadFrame, FormatTooNew:
             continue
         found = content.rfind(header.marker)
         while found >= begin:

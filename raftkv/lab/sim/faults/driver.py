@@ -7,7 +7,7 @@ validate it, triggers can inject it, and campaigns count it.
 import math
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from random import Random
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from raftkv.errors import ConfigError
 from raftkv.lab.sim.api.history import history_of
@@ -17,8 +17,6 @@ from raftkv.lab.sim.world.world import World
 from raftkv.raft import ChangeKind, Part, Role
 from raftkv.raft.quorum import is_majority
 from raftkv.server.state.cluster_version import WITH_NAMED_VOTERS
-
-T = TypeVar("T")
 
 ROLES = ("leader", "follower")
 """Words that any fault accepts in place of a member: the current leader, and some other running voter."""
@@ -90,7 +88,7 @@ class FaultKind(NamedTuple):
 KINDS: dict[str, FaultKind] = {}
 """The kinds of fault by their name in scenarios."""
 
-_PER_RUN: list[Callable[["Driver"], Any]] = []
+_PER_RUN: list[Callable[[Driver], Any]] = []
 
 
 def fault_kind(name: str, *arguments: Argument, **fields: Any) -> Callable[[Inject], Inject]:
@@ -103,7 +101,7 @@ def fault_kind(name: str, *arguments: Argument, **fields: Any) -> Callable[[Inje
     return add
 
 
-def per_run(cls: type[T]) -> type[T]:
+def per_run[T](cls: type[T]) -> type[T]:
     """Have each driver create one instance of the decorated class, for faults that keep state."""
     _PER_RUN.append(cls)
     return cls
@@ -197,7 +195,7 @@ class Driver:
         self._random = Random(f"{world.scenario.seed}:roles")
         self._instances: dict[object, Any] = {cls: cls(self) for cls in _PER_RUN}
 
-    def get(self, cls: type[T]) -> T:
+    def get[T](self, cls: type[T]) -> T:
         """Return this run's instance of a class that is decorated with ``per_run``."""
         instance: T = self._instances[cls]
         return instance

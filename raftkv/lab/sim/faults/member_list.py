@@ -18,7 +18,7 @@ class MemberList(NamedTuple):
     removed: frozenset[int] = frozenset()
 
     @staticmethod
-    def of(members: list[MemberInfo], removed: frozenset[int] = frozenset()) -> "MemberList":
+    def of(members: list[MemberInfo], removed: frozenset[int] = frozenset()) -> MemberList:
         """Return the model of a list of members."""
         learners = frozenset(member.id for member in members if member.is_learner)
         return MemberList({member.id: member.peer_urls for member in members}, learners, removed)
@@ -57,7 +57,7 @@ class MemberList(NamedTuple):
         ]
         return {error: reason for applies, error, reason in rules if applies}
 
-    def after(self, kind: MemberChangeKind, target: MemberInfo) -> "MemberList":
+    def after(self, kind: MemberChangeKind, target: MemberInfo) -> MemberList:
         """Return the list after a valid change."""
         urls, learners, removed = dict(self.urls), self.learners, self.removed
         match kind:

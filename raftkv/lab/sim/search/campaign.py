@@ -135,7 +135,7 @@ def run_seed(job: Job, seed: int) -> Result:
 class InlineExecutor(Executor):
     """Executor that runs each function in the calling thread, so that ``--jobs 1`` needs no subprocess."""
 
-    def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> "Future[Any]":
+    def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
         """Run ``fn`` immediately and return a completed future."""
         future: Future[Any] = Future()
         try:
@@ -203,7 +203,7 @@ def _run_or_blame_simulator(job: Job, seed: int) -> Result:
         return Result(seed, check="simulator", detail=describe_error(error))
 
 
-def _result_of(future: "Future[Result]", seed: int) -> Result:
+def _result_of(future: Future[Result], seed: int) -> Result:
     if future.cancelled():
         raise WorkersLost(
             f"the workers dropped seed {seed}; with --dask, check that the scheduler still runs"

@@ -93,7 +93,7 @@ class _WithUserCode(Executor):
         self._executor = executor
         self._code_of = cache(lambda core: UserCode(_files_of(core), own_raftkv()))
 
-    def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> "Future[Any]":
+    def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
         """Run ``fn`` on a worker."""
         return self._executor.submit(_run_on_worker, self._code_of(args[0].core), fn, *args, **kwargs)
 

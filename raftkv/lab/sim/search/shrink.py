@@ -12,7 +12,7 @@ The result depends only on the scenario and the core, unless ``Limits.seconds`` 
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from raftkv.errors import ConfigError
 from raftkv.lab.ddmin import ddmin
@@ -33,8 +33,6 @@ from raftkv.lab.sim.scenario import (
     format_scenario,
 )
 from raftkv.lab.workloads.mixed import MixedWorkload
-
-T = TypeVar("T")
 
 Run = Callable[[Scenario], Result]
 """A function that runs a scenario, usually ``run_scenario`` with the core under test."""
@@ -336,7 +334,7 @@ class _Search:
                 if self._try(replace(self.best, operations=kept), SAMPLING_RETRY_SEEDS):
                     return
 
-    def _minimize(self, items: tuple[T, ...], with_items: Callable[[tuple[T, ...]], Scenario]) -> None:
+    def _minimize[T](self, items: tuple[T, ...], with_items: Callable[[tuple[T, ...]], Scenario]) -> None:
         """Remove as many of the items as possible by delta debugging."""
 
         def attempt(kept: tuple[T, ...], removed: int) -> tuple[T, ...] | None:

@@ -118,7 +118,7 @@ class ClientStream:
         """Send another request, without waiting for the responses to earlier ones."""
         self.after_latency(self._request_arrived, call)
 
-    async def responses(self) -> AsyncGenerator[Any, None]:
+    async def responses(self) -> AsyncGenerator[Any]:
         """Yield the responses, then raise the stream's error if it has one."""
         while True:
             while self._responses:
@@ -164,7 +164,7 @@ class ClientStream:
         else:
             self.over.set_result(self.call.answer)
 
-    def _ended(self, over: "asyncio.Future[Any]") -> None:
+    def _ended(self, over: asyncio.Future[Any]) -> None:
         if not over.cancelled():
             over.exception()  # mark it as retrieved, since the client may be gone
         self._wake_reader()

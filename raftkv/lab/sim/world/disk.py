@@ -17,11 +17,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import Enum
 from random import Random
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from raftkv.errors import DataDirInUse, NoSpace, StorageError
-
-T = TypeVar("T")
 
 SECTOR_BYTES = 512
 
@@ -98,7 +96,7 @@ class NameChange(NamedTuple):
     inode: Inode | None
 
 
-def _without(items: list[T], removed: list[T]) -> list[T]:
+def _without[T](items: list[T], removed: list[T]) -> list[T]:
     """Return ``items`` without its sublist ``removed``, comparing elements by identity."""
     if len(items) == len(removed) and (not items or items[-1] is removed[-1]):
         return []  # nothing was added since ``removed`` was copied
@@ -170,7 +168,7 @@ class SimDisk:
         """Crash now: all further I/O calls fail."""
         self.fenced = True
 
-    def kill(self) -> "SimDisk":
+    def kill(self) -> SimDisk:
         """Return the disk after the process was killed. The page cache survives."""
         after = SimDisk(self.random.getrandbits(32), self.capacity)
         copies: dict[int, Inode] = {}
@@ -182,7 +180,7 @@ class SimDisk:
         ]
         return after
 
-    def power_loss(self, outcome: PowerLoss, seed: int = 0) -> "SimDisk":
+    def power_loss(self, outcome: PowerLoss, seed: int = 0) -> SimDisk:
         """Return the disk after a power loss."""
         random = Random(f"{outcome.name} {seed}")
         after = SimDisk(random.getrandbits(32), self.capacity)
@@ -252,7 +250,7 @@ class SimDisk:
         """Count one step; directories are implicit."""
         await self.step("make folder", path)
 
-    async def create(self, path: str) -> "SimFile":
+    async def create(self, path: str) -> SimFile:
         """Create an empty file, replacing any file of that name."""
         failure = await self.step("create", path)
         inode = Inode()  # as with O_TRUNC, the old content may vanish at any time
@@ -260,7 +258,7 @@ class SimDisk:
         _raise(failure)
         return SimFile(self, path, inode)
 
-    async def open(self, path: str) -> "SimFile":
+    async def open(self, path: str) -> SimFile:
         """Open an existing file."""
         await self.step("open", path)
         if path not in self.names:
@@ -293,7 +291,7 @@ class SimDisk:
         self.name_changes = _without(self.name_changes, begun)
         _raise(failure)
 
-    async def lock(self, path: str) -> "SimLock":
+    async def lock(self, path: str) -> SimLock:
         """Take an exclusive lock. Raises DataDirInUse if it is already held."""
         await self.step("lock", path)
         if path in self.locks:

@@ -20,9 +20,7 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from contextvars import Context, ContextVar, copy_context
 from functools import partial
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 class Deadlock(Exception):
@@ -187,20 +185,20 @@ class SimLoop(asyncio.BaseEventLoop):
         heapq.heappush(self._timers, (when, self._timers_set, handle))
         return handle
 
-    def spawn(self, owner: Incarnation, work: Coroutine[Any, Any, T], name: str) -> "asyncio.Task[T]":
+    def spawn[T](self, owner: Incarnation, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
         """Start ``work`` as a task owned by ``owner``."""
         context = copy_context()
         context.run(OWNER.set, owner)
         return self.create_task(work, name=name, context=context)
 
-    def create_task(  # type: ignore[override]
+    def create_task[T](  # type: ignore[override]
         self,
         coro: Coroutine[Any, Any, T],
         *,
         name: str | None = None,
         context: Context | None = None,
         eager_start: bool | None = None,
-    ) -> "asyncio.Task[T]":
+    ) -> asyncio.Task[T]:
         """Start a task and register it with its owner, which keeps it referenced until ``close_tasks``.
 
         ``eager_start`` is ignored, because a task must be registered before its first step.
@@ -253,7 +251,7 @@ class SimLoop(asyncio.BaseEventLoop):
             if owner is None or (owner.alive and not owner.paused):
                 try:
                     handle.context.run(handle.callback, *handle.args)
-                except (SystemExit, KeyboardInterrupt):
+                except SystemExit, KeyboardInterrupt:
                     raise
                 except BaseException as error:  # noqa: BLE001 - recorded for the run's checks
                     self.failures.append((owner, {"message": "a callback failed", "exception": error}))
@@ -300,7 +298,7 @@ class SimLoop(asyncio.BaseEventLoop):
     def _process_events(self, event_list: object) -> None:
         raise AssertionError("the simulator has no sockets")
 
-    def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> Any:  # type: ignore[override]
+    def run_in_executor[T](self, executor: Any, func: Callable[..., T], *args: Any) -> Any:  # type: ignore[override]
         """Fail; the simulator has no threads."""
         raise AssertionError(f"cannot run {func}: the simulator has no threads")
 

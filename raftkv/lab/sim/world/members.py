@@ -86,7 +86,7 @@ class Sizes(NamedTuple):
     late_watches: bool = False
 
     @staticmethod
-    def of(options: Mapping[str, str]) -> "Sizes":
+    def of(options: Mapping[str, str]) -> Sizes:
         """Read the sizes from a scenario's options."""
         limits = limits_in(options)
         return Sizes(
@@ -135,7 +135,7 @@ class Process:
     requests: dict[Any, None] = field(default_factory=dict)
     is_supervised: bool = False  # after an ``io-error`` or a ``shutdown``: it is restarted if it stops
     is_stopping: bool = False  # a ``shutdown`` has begun
-    task: "asyncio.Task[None] | None" = None
+    task: asyncio.Task[None] | None = None
 
 
 @dataclass(slots=True)

@@ -13,7 +13,6 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from random import Random
-from typing import TypeVar
 
 from raftkv.errors import PeerUnavailable, RaftKvError, SnapshotGone
 from raftkv.lab.sim.scenario import RELIABLE, Link
@@ -30,8 +29,6 @@ from raftkv.server.node.transport import (
 )
 from raftkv.server.peer.codec import decode_message, encode_message
 from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
-
-T = TypeVar("T")
 
 Serve = Callable[[int, int, int, int], Awaitable[SnapshotChunk | None]]
 """Reads a snapshot chunk from a member, given member, index, term and offset. Raises PeerUnavailable."""
@@ -193,7 +190,7 @@ class SimNetwork:
         is_up = not self.is_cut(link) and link not in self._down and target in self._receivers
         return Connection(since=0.0, level=SUPPORTED_LEVEL) if is_up and link in self._streams else None
 
-    async def _exchange(self, link: Link, kind: str, serve: Callable[[], Awaitable[T]]) -> T:
+    async def _exchange[T](self, link: Link, kind: str, serve: Callable[[], Awaitable[T]]) -> T:
         """Carry a request to the link's target, which runs ``serve``, and carry the reply back.
 
         A ``hold`` fault may keep the request or the reply back. The call then waits for its release.
@@ -296,8 +293,8 @@ class SimNetwork:
             self.events.released(message, addressee)
             self._deliver(link, encode_message(message), message)
 
-    async def _await_release(
-        self, link: Link, kind: str, deliver: Callable[[], None], reply: "asyncio.Future[T]"
+    async def _await_release[T](
+        self, link: Link, kind: str, deliver: Callable[[], None], reply: asyncio.Future[T]
     ) -> T:
         """Hold a request or a reply until its release calls ``deliver``, which resolves ``reply``."""
         self.counts["held"] += 1
@@ -310,7 +307,7 @@ class SimNetwork:
             source, target = link
             raise PeerUnavailable(f"no progress from {source} to {target} for {STALL_SECONDS} s") from None
 
-    def _serve_late(self, serve: Callable[[], Awaitable[T]], reply: "asyncio.Future[T]") -> None:
+    def _serve_late[T](self, serve: Callable[[], Awaitable[T]], reply: asyncio.Future[T]) -> None:
         """Execute a released request, even if its sender has given up or crashed."""
 
         async def run() -> None:
@@ -415,7 +412,7 @@ class SimNetwork:
             receiver.peer_event(peer, event)
 
 
-def _resolve(future: "asyncio.Future[T]", value: T) -> None:
+def _resolve[T](future: asyncio.Future[T], value: T) -> None:
     if not future.done():
         future.set_result(value)
 

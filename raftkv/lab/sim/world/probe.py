@@ -129,7 +129,7 @@ class Probe(StepObserver):
             return f"{self.waiters.waiting_bytes} bytes of proposals"
         return ""
 
-    def waits(self) -> "list[Future[Any]]":
+    def waits(self) -> list[Future[Any]]:
         """Return the futures of all requests that are waiting for something."""
         waits = [waiter.future for waiter in self.waiters] + self.node.snapshotter._requests
         waits += [future for _, future in self.barrier._waiting()]

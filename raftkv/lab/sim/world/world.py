@@ -14,7 +14,7 @@ from hashlib import blake2b
 from itertools import count
 from random import Random
 from struct import Struct
-from typing import Any, TypeVar, Unpack
+from typing import Any, Unpack
 
 from raftkv.client.errors import OutcomeUnknown
 from raftkv.errors import (
@@ -65,8 +65,6 @@ from raftkv.server.config import Config
 from raftkv.server.node.node import Node
 from raftkv.server.node.transport import SnapshotChunk
 from raftkv.trace import Event
-
-T = TypeVar("T")
 
 OUTCOMES = {name: PowerLoss[name.upper()] for name in ("nothing", "all", "prefix", "torn", "sectors")}
 
@@ -180,7 +178,7 @@ class World:
         """Add a line of text and the current time to the digest."""
         self._digest.update(f"{self.loop.now:.9f} {text}\n".encode())
 
-    def get(self, cls: Callable[["World"], T]) -> T:
+    def get[T](self, cls: Callable[[World], T]) -> T:
         """Return the run's one instance of a class. The first call creates it as ``cls(world)``."""
         if cls not in self._instances:
             self._instances[cls] = cls(self)
@@ -313,7 +311,7 @@ class World:
                 answer.set_exception(OutcomeUnknown("the connection was lost"))
         running.requests.clear()
 
-    def _ended(self, member: Member, running: Process, task: "asyncio.Task[Any]") -> None:
+    def _ended(self, member: Member, running: Process, task: asyncio.Task[Any]) -> None:
         """Handle a member that stopped on its own, and fail the run unless an injected fault explains it."""
         if member.running is not running:  # it has already been stopped, by a crash for example
             return
@@ -530,7 +528,7 @@ class World:
             if is_cancellable:
                 stream.over.add_done_callback(partial(reset_if_cancelled, running.connection))
 
-        def reset_if_cancelled(connection: Connection, over: "asyncio.Future[Any]") -> None:
+        def reset_if_cancelled(connection: Connection, over: asyncio.Future[Any]) -> None:
             if over.cancelled():
                 stream.after_latency(connection.reset, stream)
 
@@ -544,7 +542,7 @@ class World:
     async def _answer(self, member: int, question: bytes) -> bytes:
         return await self._for_peer(member, lambda node: node.serve_rpc(question))
 
-    async def _for_peer(self, member: int, work: Callable[[Node], Coroutine[Any, Any, T]]) -> T:
+    async def _for_peer[T](self, member: int, work: Callable[[Node], Coroutine[Any, Any, T]]) -> T:
         """Run ``work`` in a member on behalf of a peer. Raises PeerUnavailable."""
         running = self.members[member].running
         if running is None or running.node is None:
@@ -554,7 +552,7 @@ class World:
         except OutcomeUnknown as error:
             raise PeerUnavailable(f"member {member} went down") from error
 
-    async def call_in(self, member: Member, work: Coroutine[Any, Any, T]) -> T:
+    async def call_in[T](self, member: Member, work: Coroutine[Any, Any, T]) -> T:
         """Run ``work`` in a running member and return its result.
 
         Raises OutcomeUnknown if the member stops first, or the error of ``work``.
@@ -564,7 +562,7 @@ class World:
         answer: asyncio.Future[T] = self.loop.create_future()
         running.requests[answer] = None  # a set of the calls to fail if the member stops
 
-        def done(task: "asyncio.Task[Any]") -> None:
+        def done(task: asyncio.Task[Any]) -> None:
             """Pass the task's result on to the caller. An error that no fault explains also fails the run."""
             running.requests.pop(answer, None)
             running.incarnation.tasks.pop(task, None)
@@ -582,7 +580,7 @@ class World:
         assert member.running is not None, f"{member.name} is down"
         task = self.loop.spawn(member.running.incarnation, _ignore_injected_errors(work), name)
 
-        def done(task: "asyncio.Task[None]") -> None:
+        def done(task: asyncio.Task[None]) -> None:
             error = None if task.cancelled() else task.exception()
             if error is not None:
                 self.fail_with(member, error)
@@ -675,7 +673,7 @@ async def _ignore_injected_errors(work: Callable[[], Coroutine[Any, Any, Any]]) 
         return
 
 
-def _complete(answer: "asyncio.Future[Any]", task: "asyncio.Task[Any]", error: BaseException | None) -> None:
+def _complete(answer: asyncio.Future[Any], task: asyncio.Task[Any], error: BaseException | None) -> None:
     """Resolve ``answer`` with a finished task's result, or with ``error``."""
     if answer.done():
         return

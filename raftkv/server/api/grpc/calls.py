@@ -270,9 +270,7 @@ class GrpcCalls:
                 raise
             return partial(self._routes.admission.principal_of, options.token, options.name), options
 
-    async def _responses(
-        self, route: StreamRoute, requests: AsyncGenerator[Any, None]
-    ) -> AsyncGenerator[Any, None]:
+    async def _responses(self, route: StreamRoute, requests: AsyncGenerator[Any]) -> AsyncGenerator[Any]:
         """Yield the responses to the one request of a server-streaming call."""
         request = await anext(requests, None)
         if request is None:
@@ -284,7 +282,7 @@ class GrpcCalls:
 
     async def _requests(
         self, route: AnyRoute, reader: MessageReader, stream: Stream, call: Call
-    ) -> AsyncGenerator[Any, None]:
+    ) -> AsyncGenerator[Any]:
         """Yield requests as they arrive. Raises RaftKvError for an invalid one."""
         while True:
             data = reader.next()
@@ -299,7 +297,7 @@ class GrpcCalls:
 
     async def _batches(
         self, route: AnyRoute, reader: MessageReader, stream: Stream, call: Call
-    ) -> AsyncGenerator[Any, None]:
+    ) -> AsyncGenerator[Any]:
         """Like ``_requests``, in lists of those that have already arrived."""
         while True:
             if reader.is_waiting:

@@ -83,7 +83,7 @@ class Http2Connection(asyncio.Protocol):
     def __init__(
         self,
         calls: Callable[[Headers], StartCall],
-        lost: Callable[["Http2Connection"], None],
+        lost: Callable[[Http2Connection], None],
         now: Callable[[], float],
         limits: ConnectionLimits = DEFAULT,
         quota: StreamQuota | None = None,

@@ -333,7 +333,7 @@ class Exchange:
         self._writer.reset(code)
         self._task.cancel()
 
-    def _clean_up(self, task: "asyncio.Task[None]") -> None:
+    def _clean_up(self, task: asyncio.Task[None]) -> None:
         forget_cancellation(task)
         self._body.release()
         forget_frames(self._body.exception())
@@ -356,14 +356,14 @@ class Exchange:
             if response is not None:
                 await response.prepare(request)
                 await response.write_eof()
-        except (ClientGone, ConnectionError):
+        except ClientGone, ConnectionError:
             self._writer.reset(ErrorCode.CANCEL)
 
     async def _handle(self, handler: Handler, request: web.BaseRequest) -> web.StreamResponse | None:
         """Return the handler's response. After an internal error return a 500, or None if it is too late."""
         try:
             return await handler(request)
-        except (ClientGone, ConnectionError):
+        except ClientGone, ConnectionError:
             raise
         except Exception:  # noqa: BLE001 - as aiohttp's server: log it and serve the other requests
             _log.exception("Error handling request")

@@ -4,7 +4,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from raftkv.errors import RaftKvError
 from raftkv.server.api.call_options import CallOptions
@@ -18,8 +18,7 @@ from raftkv.server.runtime.gc import forget_cancellation
 
 _log = logging.getLogger("raftkv.api")
 
-T = TypeVar("T")
-Answer = Callable[[Stream, T], Coroutine[Any, Any, None]]
+type Answer[T] = Callable[[Stream, T], Coroutine[Any, Any, None]]
 """Serves a call, given its input: a request, or the reader of a stream of them."""
 
 
@@ -132,14 +131,14 @@ def _fail(stream: Stream, status: Status) -> None:
     stream.end(replies.trailers(status) if stream.headers_sent else replies.trailers_only(status))
 
 
-def start_task(answer: Answer[T], stream: Stream, given: T) -> asyncio.Task[None]:
+def start_task[T](answer: Answer[T], stream: Stream, given: T) -> asyncio.Task[None]:
     """Serve a call in a task of its own."""
     task = asyncio.get_running_loop().create_task(_guarded(answer, stream, given))
     task.add_done_callback(forget_cancellation)
     return task
 
 
-async def _guarded(answer: Answer[T], stream: Stream, given: T) -> None:
+async def _guarded[T](answer: Answer[T], stream: Stream, given: T) -> None:
     """Run a call, and reset its stream if the client stops reading or an internal error occurs."""
     try:
         # created here, so a call cancelled before it starts leaves no coroutine unawaited

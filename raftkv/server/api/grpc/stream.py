@@ -74,7 +74,7 @@ class StreamConnection(Protocol):
     def send_last(self, data: bytes) -> None:
         """Send frames after which their stream has nothing to send for now."""
 
-    def end(self, stream: "Stream", data: bytes, *, is_reset: bool = False) -> None:
+    def end(self, stream: Stream, data: bytes, *, is_reset: bool = False) -> None:
         """Send a stream's last frames, and close the stream."""
 
     def add_queued_calls(self, calls: int) -> None:

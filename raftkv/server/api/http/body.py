@@ -98,7 +98,7 @@ async def _send_continue(request: web.BaseRequest) -> None:
 
 async def body_values(
     request: web.BaseRequest, limit: int, message_limit: int, budget: BodyBudget
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Yield the JSON values of a body as they arrive, until the client ends the body.
 
     Each value has at most ``limit`` bytes. Bytes left over at the end are yielded as the last value. Raises

@@ -108,7 +108,7 @@ def _site(url: str) -> tuple[str, int] | None:
     try:
         parts = urlsplit(url)
         host, port = parts.hostname or "", parts.port or DEFAULT_PORTS[parts.scheme]
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         return None
     return LOCALHOST if _is_address(host) and ip_address(host).is_loopback else host, port
 

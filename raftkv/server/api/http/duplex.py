@@ -133,8 +133,8 @@ class DuplexCalls:
             return replies.error(call.fail(Status(UNKNOWN_CODE, 500, str(error))))
 
     async def _responses(
-        self, route: DuplexRoute, values: AsyncGenerator[bytes, None], call: Call
-    ) -> AsyncGenerator[Any, None]:
+        self, route: DuplexRoute, values: AsyncGenerator[bytes], call: Call
+    ) -> AsyncGenerator[Any]:
         """Yield the responses to the requests in ``values``. Raises Undecodable if the first is malformed."""
         try:
             value = await anext(values, None)
@@ -147,8 +147,8 @@ class DuplexCalls:
                 yield response
 
     async def _requests(
-        self, route: DuplexRoute, first: Any, values: AsyncGenerator[bytes, None], call: Call
-    ) -> AsyncGenerator[Any, None]:
+        self, route: DuplexRoute, first: Any, values: AsyncGenerator[bytes], call: Call
+    ) -> AsyncGenerator[Any]:
         """Yield the decoded requests. A malformed one ends the requests, but responses continue."""
         if first is None:
             return
@@ -191,7 +191,7 @@ class DuplexCalls:
             if last is not None:
                 await streams.write_chunk(request, partial(socket.send_frame, opcode=WSMsgType.TEXT), last)
             await streams.write_chunk(request, lambda _: socket.close(), b"")
-        except (ClientGone, ConnectionError):
+        except ClientGone, ConnectionError:
             call.fail(CANCELED)
             streams.drop(request)
         finally:
@@ -227,7 +227,7 @@ class DuplexCalls:
 
     async def _messages(
         self, connection: HttpConnection, socket: web.WebSocketResponse, end: Callable[[Exception], None]
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Yield the JSON values in the client's messages.
 
         End the call if the client leaves or is too slow.

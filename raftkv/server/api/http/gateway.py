@@ -35,7 +35,6 @@ from raftkv.server.node.node import Node
 from raftkv.server.runtime.gc import forget_cancellation
 from raftkv.server.runtime.scheduler import give_way
 from raftkv.server.service.checks import MESSAGE_OVERHEAD_BYTES
-from raftkv.server.service.services import R
 from raftkv.tls.x509 import common_name
 
 
@@ -128,7 +127,7 @@ class JsonGateway:
         certificate = None if request.transport is None else request.transport.get_extra_info("peercert")
         return options._replace(name=common_name(certificate)) if certificate else options
 
-    async def _unary(self, request: web.BaseRequest, route: Route[R]) -> web.StreamResponse:
+    async def _unary[R](self, request: web.BaseRequest, route: Route[R]) -> web.StreamResponse:
         try:
             options = self.options_of(request)
             if route.request is AuthenticateRequest:
@@ -141,7 +140,7 @@ class JsonGateway:
             return replies.bare_error(408, "Request Timeout")
         return await _reply(request, await self.answer_unary(route, options, body))
 
-    async def answer_unary(self, route: Route[R], options: CallOptions, body: bytes) -> Answer:
+    async def answer_unary[R](self, route: Route[R], options: CallOptions, body: bytes) -> Answer:
         """Decode a complete body, call the route's service method, and encode the response."""
         try:
             message: R = await self._decoder.read(json_decode.decode, route.request, body)
@@ -174,10 +173,10 @@ class JsonGateway:
             200, first, None if second is None else _counted(chain((second,), chunks), call), scheduler.next
         )
 
-    def _answer_first(self, route: StreamRoute) -> Callable[[AsyncIterator[Any]], AsyncGenerator[Any, None]]:
+    def _answer_first(self, route: StreamRoute) -> Callable[[AsyncIterator[Any]], AsyncGenerator[Any]]:
         """Adapt a server-streaming route to a WebSocket: serve the first request and ignore the rest."""
 
-        async def answer(messages: AsyncIterator[Any]) -> AsyncGenerator[Any, None]:
+        async def answer(messages: AsyncIterator[Any]) -> AsyncGenerator[Any]:
             async for message in messages:
                 self.routes.admission.check(message)
                 reader = asyncio.create_task(_discard(messages), name="websocket-reader")

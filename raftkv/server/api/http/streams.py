@@ -80,7 +80,7 @@ def one_line(response: Any) -> Iterable[bytes]:
 
 async def answer_stream(
     request: web.BaseRequest,
-    responses: AsyncGenerator[Any, None],
+    responses: AsyncGenerator[Any],
     scope: StreamScope,
     call: Call,
     heartbeats: Heartbeats,
@@ -114,7 +114,7 @@ async def answer_stream(
         if error is not None:
             await write_chunk(request, reply.write, error_body(call.interrupt(error)))
             await write_chunk(request, reply.write_eof, b"")  # before 3.14, aiohttp would wait for ever
-    except (ClientGone, ConnectionError):
+    except ClientGone, ConnectionError:
         call.fail(CANCELED)
         drop(request)
         return reply
@@ -122,7 +122,7 @@ async def answer_stream(
 
 
 async def _send_all(
-    responses: AsyncGenerator[Any, None], send: Callable[[Any], Awaitable[None]], scope: StreamScope
+    responses: AsyncGenerator[Any], send: Callable[[Any], Awaitable[None]], scope: StreamScope
 ) -> RaftKvError | TimeoutError | None:
     """Send all responses, and return the error that ended the call, if any."""
     try:

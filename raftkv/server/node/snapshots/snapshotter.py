@@ -8,7 +8,7 @@ than is needed, never less.
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager, closing, suppress
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from raftkv.errors import NodeStopped, NoSpace, RaftKvError
 from raftkv.raft import Entry, Part, Snapshot
@@ -22,8 +22,6 @@ from raftkv.server.storage.snapshot_format import Block, SnapshotMeta, SnapshotR
 from raftkv.server.storage.snapshots import SnapshotDraft, UnpublishedSnapshot
 from raftkv.trace import SnapshotDamaged as DamageFound
 from raftkv.trace import SnapshotFailed, SnapshotTaken
-
-T = TypeVar("T")
 
 RETRY_SECONDS: Final = 30.0
 """Seconds before a snapshot that failed for lack of disk space is retried."""
@@ -368,7 +366,7 @@ class Snapshotter:
             view.close()
         return _Dump(draft, view.keys)
 
-    async def _write(
+    async def _write[T](
         self,
         blocks: Iterator[T],
         write: Callable[[T], Awaitable[None]],

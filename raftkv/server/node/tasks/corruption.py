@@ -101,7 +101,7 @@ class CorruptionCheck:
                     with self._latency.timed("hash"):
                         more = hashing.step()
                     await asyncio.sleep(0)
-        except (FutureRevision, Compacted):
+        except FutureRevision, Compacted:
             return None
         return Checksum(hashing.compact_revision, hashing.value)
 

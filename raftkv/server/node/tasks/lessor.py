@@ -18,7 +18,7 @@ from asyncio import AbstractEventLoop, Future, Timeout, sleep, timeout
 from collections.abc import Awaitable, Callable
 from hashlib import blake2b
 from math import ceil
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgpack
 
@@ -61,7 +61,7 @@ LEASES_PER_SLICE = 500
 
 NO_TERM = 0
 
-LeaderCommand: TypeAlias = ExpireLease | CheckpointLeases | RaiseLevel | RecordStorage
+type LeaderCommand = ExpireLease | CheckpointLeases | RaiseLevel | RecordStorage
 
 
 class LeaseClock:
@@ -331,7 +331,7 @@ class Lessor:
         finally:
             self._forget(lease, future)
 
-    def _forget(self, lease: int, future: "Future[None]") -> None:
+    def _forget(self, lease: int, future: Future[None]) -> None:
         """Remove a waiter.
 
         Under the CORRUPT alarm an expired lease is never revoked, so they would pile up.
@@ -372,7 +372,7 @@ class Lessor:
         """Pass the barrier that a keepalive must pass; return whether that was possible."""
         try:
             await self._confirm_leadership()
-        except (NotLeader, RequestTimedOut, NodeStopped):
+        except NotLeader, RequestTimedOut, NodeStopped:
             return False
         return True
 

@@ -32,6 +32,6 @@ async def publish(
                 await propose(PublishMember(member_id, config.name, list(config.advertise_client_urls)))
             except NodeStopped:
                 return
-            except (ProposalDropped, RequestTimedOut, NoSpace, RequestError):
+            except ProposalDropped, RequestTimedOut, NoSpace, RequestError:
                 pass  # retried after the pause
         await asyncio.sleep(config.election_timeout / 1000)

@@ -6,7 +6,7 @@ snapshots: they live for minutes, and a client that loses one logs in again.
 """
 
 from collections.abc import Callable, Iterable
-from typing import Any, ClassVar, NamedTuple, TypeAlias
+from typing import Any, ClassVar, NamedTuple
 
 from raftkv import errors
 from raftkv.schema.auth import (
@@ -31,7 +31,8 @@ ROOT = "root"
 
 FIRST_REVISION = 1
 
-AuthChange: TypeAlias = (
+# Not a `type` statement, because isinstance takes it.
+AuthChange = (
     AuthEnableRequest
     | AuthDisableRequest
     | AuthUserAddRequest

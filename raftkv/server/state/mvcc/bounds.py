@@ -6,9 +6,8 @@ empty range, which is not an error.
 """
 
 from bisect import bisect_left, bisect_right
-from typing import TypeAlias
 
-Bounds: TypeAlias = tuple[bytes, bytes | None]
+type Bounds = tuple[bytes, bytes | None]
 """The range [start, end) in byte order. An end of None means no upper bound."""
 
 FROM_KEY = b"\x00"

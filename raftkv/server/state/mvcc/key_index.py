@@ -11,15 +11,12 @@ sortedcontainers' ``SortedDict`` finds a key faster, but it has that dict's paus
 
 from bisect import bisect_left
 from collections.abc import Iterable, Sequence
-from typing import Generic, TypeVar
-
-V = TypeVar("V")
 
 _BLOCK_KEYS = 512
 """A block is split in two when it has grown to twice this many keys."""
 
 
-class KeyIndex(Generic[V]):
+class KeyIndex[V]:
     """A sorted map with byte strings for keys."""
 
     def __init__(self, items: Iterable[tuple[bytes, V]] = ()) -> None:

@@ -32,7 +32,7 @@ _NO_KEY = (b"", 0, 0)
 
 
 def _ascends(values: Sequence[Any]) -> bool:
-    return all(map(lt, values, islice(values, 1, None)))
+    return all(map(lt, values, islice(values, 1, None), strict=False))
 
 
 class StoreLoader:

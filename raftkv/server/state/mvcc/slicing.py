@@ -6,18 +6,16 @@ The caller decides when to resume it. The result never depends on where it pause
 from collections.abc import Generator, Iterable, Iterator
 from heapq import merge
 from itertools import islice
-from typing import Final, Generic, TypeAlias, TypeVar
+from typing import Final
 
-T = TypeVar("T")
-
-Sliced: TypeAlias = Generator[None, None, T]
+type Sliced[T] = Generator[None, None, T]
 """Work that yields after each slice and returns its result."""
 
 SLICE_KEYS: Final = 500
 """Keys or operations in one slice: one to three milliseconds."""
 
 
-class Pauses(Generic[T]):
+class Pauses[T]:
     """Runs sliced work as it is iterated: one item per pause. ``result`` is set when the iteration ends."""
 
     result: T
@@ -29,7 +27,7 @@ class Pauses(Generic[T]):
         self.result = yield from self._work
 
 
-def finish(work: Sliced[T]) -> T:
+def finish[T](work: Sliced[T]) -> T:
     """Run all slices without a pause and return the result."""
     try:
         while True:
@@ -39,7 +37,7 @@ def finish(work: Sliced[T]) -> T:
         return result
 
 
-def batches(items: Iterable[T], size: int) -> Generator[list[T], None, None]:
+def batches[T](items: Iterable[T], size: int) -> Generator[list[T]]:
     """Yield the items in lists of at most ``size``."""
     rest = iter(items)
     while batch := list(islice(rest, size)):

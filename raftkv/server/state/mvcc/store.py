@@ -1,7 +1,7 @@
 """The multi-version key-value store: etcd's data model, in memory."""
 
 from collections.abc import Callable, Container, Iterator
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from raftkv import errors
 from raftkv.schema.kv import (
@@ -32,8 +32,6 @@ from raftkv.server.state.mvcc.validate import check_range
 from raftkv.server.state.mvcc.version_table import OperationCounts, VersionTable, visible_from
 from raftkv.server.state.mvcc.versions import MOD, Version
 from raftkv.server.state.mvcc.write_txn import WriteTxn
-
-T = TypeVar("T")
 
 FIRST_REVISION = 1
 """The revision of an empty store; the first write creates revision 2."""
@@ -172,7 +170,7 @@ class Store:
     def _writer(self, slice_keys: int, *, is_awaited: bool) -> WriteTxn:
         return WriteTxn(self.table, self.revision, self._leases, is_awaited=is_awaited, slice_keys=slice_keys)
 
-    def atomically(self, write: Sliced[T]) -> Sliced[T]:
+    def atomically[T](self, write: Sliced[T]) -> Sliced[T]:
         """Run a write and hide its changes until its last slice; no other write may run meanwhile.
 
         If it is abandoned, they stay hidden: the store can still be read, but never written again.

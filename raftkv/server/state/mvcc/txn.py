@@ -68,7 +68,7 @@ class TxnPlan:
 
     succeeded: bool
     operations: list[RequestOp]
-    nested: list["TxnPlan"]
+    nested: list[TxnPlan]
     path: list[RequestOp]
 
     def check(

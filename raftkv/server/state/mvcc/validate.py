@@ -6,7 +6,6 @@ which decides which error a client sees if several apply.
 
 import sys
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from raftkv import errors
 from raftkv.schema.kv import (
@@ -117,7 +116,7 @@ class TxnSummary:
     has_duplicate: bool = False
 
 
-_Changes: TypeAlias = tuple[list[bytes], list[Bounds]]
+type _Changes = tuple[list[bytes], list[Bounds]]
 """The keys that some operations put, and the ranges that they delete."""
 
 

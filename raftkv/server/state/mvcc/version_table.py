@@ -3,7 +3,6 @@
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import islice
-from typing import TypeAlias
 
 from raftkv.schema.rows import EncodingCache
 from raftkv.server.state.mvcc.key_index import KeyIndex, after
@@ -28,7 +27,7 @@ _FREE_SLICE_KEYS = 10_000
 MAX_ENCODED_BYTES = 4 * 1024 * 1024
 """Memory for the encodings of recent lists. A list that does not fit is encoded each time that it is read."""
 
-IndexEntry: TypeAlias = Version | list[Version]
+type IndexEntry = Version | list[Version]
 """The versions of one key: a single version, or a list of several, oldest first.
 
 Most keys have one version. A list for each would take 10 % more memory and give the garbage collector a

@@ -8,12 +8,12 @@ collection. The constants below name the tuple's positions.
 from bisect import bisect_left
 from collections.abc import Sequence
 from operator import itemgetter
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftkv.schema.kv import KeyValue
 from raftkv.schema.rows import Layout
 
-Version: TypeAlias = tuple[int, int, int, int, int, bytes, bytes]
+type Version = tuple[int, int, int, int, int, bytes, bytes]
 """(mod_revision, sub_revision, create_revision, version, lease, key, value).
 
 ``sub_revision`` orders the changes of one txn, from 0. A deletion is a version whose ``version`` and

@@ -7,12 +7,11 @@ they are disjoint, and at most 20 if they all overlap but few contain the key.
 
 from bisect import bisect_left, bisect_right
 from operator import itemgetter
-from typing import Final, Generic, TypeAlias, TypeVar
+from typing import Final
 
 from raftkv.server.state.mvcc.bounds import Bounds
 
-V = TypeVar("V")
-Upper: TypeAlias = tuple[bool, bytes]
+type Upper = tuple[bool, bytes]
 """An exclusive upper bound in a sortable form; (True, b"") means no upper bound."""
 
 _BLOCK_RANGES = 32
@@ -22,7 +21,7 @@ _UPPER: Final = itemgetter(1)
 _TOP: Final = (True, b"")
 
 
-class IntervalIndex(Generic[V]):
+class IntervalIndex[V]:
     """A map from ranges to values that can return the values of all ranges containing a key."""
 
     def __init__(self) -> None:

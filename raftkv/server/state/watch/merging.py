@@ -7,7 +7,7 @@ so late delivery also gives a watcher its replies of several rounds at a time: a
 
 from collections.abc import Iterator
 from itertools import repeat
-from typing import Generic, Protocol, TypeAlias, TypeVar
+from typing import Protocol
 
 from raftkv.server.state.mvcc.versions import KEY, VALUE, Version
 
@@ -27,7 +27,7 @@ different replies of all ranges exceed this many times ``MAX_MERGED_BYTES``.
 EVENT_OVERHEAD_BYTES = 256
 """Added to a reply's size for each event. A merged reply then has under 200, which are encoded at once."""
 
-Previous: TypeAlias = dict[int, Version]
+type Previous = dict[int, Version]
 """The versions that changes replaced, by each change's ``id``. The owner keeps the changes alive."""
 
 
@@ -35,11 +35,7 @@ class _Watchers(Protocol):
     prev_kv_watchers: int
 
 
-Group = TypeVar("Group", bound=_Watchers)
-"""The watchers of one range."""
-
-
-class Run(Generic[Group]):
+class Run[Group: _Watchers]:
     """Consecutive changes of one revision that concern the same groups."""
 
     __slots__ = ("groups", "previous", "previous_size", "size", "versions")
@@ -59,7 +55,7 @@ class Run(Generic[Group]):
             self.previous_size += len(previous[KEY]) + len(previous[VALUE])
 
 
-class Round(Generic[Group]):
+class Round[Group: _Watchers]:
     """One or more consecutive whole revisions. Each group gets its changes among them in one reply.
 
     ``sizes`` has the estimated bytes of each reply. ``previous`` has only the groups in which a watcher wants
@@ -122,7 +118,7 @@ class Round(Generic[Group]):
         return self.changes[group], self.previous.get(group)
 
 
-def bursts(rounds: list[Round[Group]]) -> Iterator[list[Round[Group]]]:
+def bursts[Group: _Watchers](rounds: list[Round[Group]]) -> Iterator[list[Round[Group]]]:
     """Split rounds into bursts. A revision that exceeds ``MAX_MERGED_BYTES`` is a burst of its own.
 
     All replies of a burst are delivered before the next one begins. Between two bursts, one progress
@@ -143,7 +139,9 @@ def bursts(rounds: list[Round[Group]]) -> Iterator[list[Round[Group]]]:
         yield burst
 
 
-def by_recipients(burst: list[Round[Group]]) -> list[tuple[list[Group], list[Round[Group]]]]:
+def by_recipients[Group: _Watchers](
+    burst: list[Round[Group]],
+) -> list[tuple[list[Group], list[Round[Group]]]]:
     """Return lists of groups with the rounds in which they get the same replies, in order for each group."""
     if len(burst) == 1:
         return [(groups, burst) for groups in burst[0].alike()]

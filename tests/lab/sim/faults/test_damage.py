@@ -191,7 +191,7 @@ async def _judge_one(disk: SimDisk, sound: Content, random: Random) -> str:
         damage(disk, random.choice(("wal", "wal", "snapshot")), random.choice(DAMAGE_KINDS), random)
     try:
         return "right" if await read(disk) == sound else "wrong"
-    except (StorageCorrupt, SnapshotDamaged):
+    except StorageCorrupt, SnapshotDamaged:
         return "refused"
 
 

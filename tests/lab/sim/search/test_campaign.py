@@ -40,7 +40,7 @@ class Shuffled(Executor):
         self.most_running = 0
         monkeypatch.setattr(campaign, "wait", self.finish_one)
 
-    def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> "Future[Any]":
+    def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
         self.submitted.append((args[1], future := Future()))
         return future
 
@@ -110,7 +110,7 @@ def test_exception_in_a_run_is_a_failure_of_its_seed() -> None:
 
 def test_dead_workers_end_the_campaign() -> None:
     class Lost(Executor):
-        def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> "Future[Any]":
+        def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
             future: Future[Any] = Future()
             future.set_exception(BrokenExecutor("killed"))
             return future

@@ -319,7 +319,7 @@ class Reader:
         self.writer = writer
 
     @classmethod
-    async def open(cls, port: int) -> "Reader":
+    async def open(cls, port: int) -> Reader:
         made = cls(*await asyncio.open_connection("127.0.0.1", port))
         made.writer.write(encode("/raftkv/v1/trace", method="GET"))
         return made

@@ -41,7 +41,7 @@ class Client:
         self.writer = writer
 
     @classmethod
-    async def connect(cls, clients: ClientListener) -> "Client":
+    async def connect(cls, clients: ClientListener) -> Client:
         return cls(*await asyncio.open_connection("127.0.0.1", clients.addresses[0][1]))
 
     async def answer(self) -> tuple[str, bytes]:

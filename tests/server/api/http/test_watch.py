@@ -63,7 +63,7 @@ class Stream:
         self._writer = writer
 
     @staticmethod
-    async def open(port: int, headers: str = "") -> "Stream":
+    async def open(port: int, headers: str = "") -> Stream:
         stream = Stream(*await asyncio.open_connection("127.0.0.1", port, limit=1 << 24))
         stream._writer.write(
             f"POST {WATCH} HTTP/1.1\r\nHost: x\r\n{headers}Transfer-Encoding: chunked\r\n\r\n".encode()

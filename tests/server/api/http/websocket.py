@@ -17,7 +17,7 @@ class Socket:
         self.head = head
 
     @staticmethod
-    async def open(port: int, path: str, headers: str = "", method: str = "GET") -> "Socket":
+    async def open(port: int, path: str, headers: str = "", method: str = "GET") -> Socket:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         writer.write(
             f"{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"

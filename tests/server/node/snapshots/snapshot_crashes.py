@@ -42,7 +42,7 @@ class Run:
                     await self.put(node, b"%d-%d" % (i, j), b"v" * 9000)
                 await node.snapshot_now()
                 await self.put(node, b"behind %d" % i, b"v")
-        except (StorageError, NodeStopped):
+        except StorageError, NodeStopped:
             assert self.disk.fenced, "only the crash may cause a failure"
         return self.disk.fenced
 

@@ -33,7 +33,7 @@ class Clock:
     def time(self) -> float:
         return self.now
 
-    def create_future(self) -> "asyncio.Future[None]":
+    def create_future(self) -> asyncio.Future[None]:
         return asyncio.get_running_loop().create_future()
 
 
@@ -116,7 +116,7 @@ async def leader() -> Leader:
     return made
 
 
-async def started(work: Coroutine[Any, Any, Any]) -> "asyncio.Task[Any]":
+async def started(work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
     task = asyncio.create_task(work)
     for _ in range(5):
         await asyncio.sleep(0)

@@ -162,7 +162,7 @@ class ApplyCheck(StepCheck):
             waiter.future.add_done_callback(partial(self._check_response, request, data))
         return waiter
 
-    def _check_response(self, request: RequestId, data: bytes, future: "Future[Any]") -> None:
+    def _check_response(self, request: RequestId, data: bytes, future: Future[Any]) -> None:
         """Check that a proposal's waiter got the very result that applying its own entry produced."""
         known = self._awaited.pop(request, None)
         if future.cancelled():

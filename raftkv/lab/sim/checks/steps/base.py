@@ -1,7 +1,7 @@
 """The base class of step checks, and the listener that attaches them to members."""
 
 from collections.abc import Sequence
-from typing import Any, TypeVar, Unpack
+from typing import Any, Unpack
 
 from raftkv.lab.sim.failure import FactFields
 from raftkv.lab.sim.world.events import Listener, subscribe
@@ -11,8 +11,6 @@ from raftkv.lab.sim.world.world import World
 from raftkv.raft import Consensus
 from raftkv.raft.core import Raft
 from raftkv.server.node.observer import StepObserver
-
-Check = TypeVar("Check", bound="StepCheck")
 
 NOTICED_LATER = (
     "missed wake-up",
@@ -52,7 +50,7 @@ class StepCheck(StepObserver):
     def start(self) -> None:
         """Begin to check. The member has recovered, and does not run yet."""
 
-    def other(self, cls: type[Check]) -> Check:
+    def other[Check: "StepCheck"](self, cls: type[Check]) -> Check:
         """Return another check of this incarnation."""
         check: Check = self._others[cls]
         return check

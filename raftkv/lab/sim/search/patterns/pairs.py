@@ -74,10 +74,10 @@ class Recipe(NamedTuple):
     """The events that cannot meet a member while these lines hold it in the state."""
     weight: int = 1
     """How often ordinary seeds choose the state. One that can end in many ways needs more runs."""
-    at_leader: "Recipe | None" = None
+    at_leader: Recipe | None = None
     """The recipe to use instead if the member leads."""
 
-    def for_role(self, *, leads: bool) -> "Recipe":
+    def for_role(self, *, leads: bool) -> Recipe:
         """Return the variant of this recipe for a member that ``leads`` or not."""
         return self.at_leader if leads and self.at_leader else self
 
