@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from hashlib import sha256
 from io import BufferedReader, TextIOWrapper
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, Literal, NamedTuple
+from typing import BinaryIO, Literal, NamedTuple
 from zlib import crc32
 
 from raftkv.errors import (
@@ -30,9 +30,7 @@ from raftkv.server.backup_download import DOWNLOAD_COMMAND, DownloadReader
 from raftkv.server.etcd_format import SECTOR_BYTES
 from raftkv.server.etcd_format.bolt import BoltReader, is_bolt
 from raftkv.server.storage.snapshot_format import MAGIC, Block, SnapshotDecoder, SnapshotMeta
-
-if TYPE_CHECKING:
-    from raftkv.server.etcd_format.reader import EtcdReader, Summary
+lazy from raftkv.server.etcd_format.reader import EtcdReader, Summary
 
 SEAL_BYTES = 32
 """Size of the SHA-256 at the end of a backup file."""
@@ -114,8 +112,6 @@ def open_etcd(
     file: BinaryIO, path: Path, *, needs_seal: bool
 ) -> tuple[EtcdReader, Callable[[Summary], Backup]]:
     """Verify the start and seal of an etcd backup. Return its reader, and a function to describe it."""
-    from raftkv.server.etcd_format.reader import EtcdReader  # it imports the state machine, which is slow
-
     size = file.seek(0, os.SEEK_END)
     sealed = size % SECTOR_BYTES == SEAL_BYTES
     size -= SEAL_BYTES * sealed

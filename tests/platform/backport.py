@@ -6,6 +6,7 @@
 
 import ast
 import builtins
+import re
 import shutil
 
 
@@ -13,14 +14,22 @@ def rewrite(directory):
     """Change the raftkv that is installed in a directory. Every line keeps its number."""
     shutil.copy(__file__, directory)
     for file in (directory / "raftkv").rglob("*.py"):
-        source = file.read_text(encoding="utf-8").replace("version_info < (3, 15)", "version_info < (3, 14)")
+        source = re.sub(r"(version_info [<>=]+ \(3), 15\)", r"\1, 14)", file.read_text(encoding="utf-8"))
+        listed = re.search(r"^__lazy_modules__ = (\[.*?\])", source, re.M | re.S)
+        lazy_modules = ast.literal_eval(listed[1]) if listed else []
         lines = source.split("\n")
         for node in ast.walk(ast.parse(source)):
-            if getattr(node, "is_lazy", False):
+            if _is_lazy(node, lazy_modules):
                 call = f"__import__('backport').defer(globals(), {_statements(node)!r})"
                 padding = [""] * (node.end_lineno - node.lineno)
                 lines[node.lineno - 1 : node.end_lineno] = [" " * node.col_offset + call, *padding]
         file.write_text("\n".join(lines), encoding="utf-8")
+
+
+def _is_lazy(node, lazy_modules):
+    if isinstance(node, ast.ImportFrom):
+        return node.is_lazy or node.module in lazy_modules
+    return isinstance(node, ast.Import) and (node.is_lazy or node.names[0].name in lazy_modules)
 
 
 def _statements(node):

@@ -1,10 +1,11 @@
-"""``raftkv snapshot save`` and ``status``. The rare cases import the server late, because that is slow."""
+"""``raftkv snapshot save`` and ``status``."""
 
 import argparse
 import os
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
+lazy import asyncio
 
 from raftkv.cli.connection import connect
 from raftkv.cli.exits import Exit
@@ -14,6 +15,8 @@ from raftkv.client.errors import BACKUP_NOT_CAUGHT_UP, CatchingUp
 from raftkv.errors import ConfigError, DataDirInUse
 from raftkv.platform import files
 from raftkv.server.backup_file import Backup, format_of, verify_backup
+lazy from raftkv.server.backup import load_backup, save_stopped_member, write_etcd_backup
+lazy from raftkv.server.datadir.layout import DataDir
 
 
 def save(arguments: argparse.Namespace) -> int:
@@ -48,8 +51,6 @@ def _convert(path: Path, wanted: str) -> None:
             "--format raftkv: the server is an etcd, which sends only its own format. "
             "Omit --format: raftkv snapshot restore reads etcd's format too"
         )
-    from raftkv.server.backup import load_backup, write_etcd_backup
-
     machine = load_backup(path)
     with path.open("r+b") as file:
         write_etcd_backup(machine, file)
@@ -63,11 +64,6 @@ def _backup_source(arguments: argparse.Namespace) -> Callable[[Callable[[bytes],
         raise ConfigError("--data-dir reads a stopped member and --endpoints a running one: give only one")
 
     def save_offline(write: Callable[[bytes], object]) -> None:
-        import asyncio
-
-        from raftkv.server.backup import save_stopped_member
-        from raftkv.server.datadir.layout import DataDir
-
         try:
             asyncio.run(save_stopped_member(DataDir(arguments.data_dir), write))
         except DataDirInUse as error:

@@ -8,6 +8,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+lazy from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+lazy from cryptography.x509 import load_pem_x509_certificate
+
 from raftkv.errors import ConfigError, InvalidAuthToken, TokensNotMadeHere
 from raftkv.platform.console import pip_install
 from raftkv.server.auth.tokens import Grant
@@ -90,7 +93,7 @@ class JwtTokens:
     def __init__(self, options: JwtOptions, now: Callable[[], float]) -> None:
         """Read the keys. Raises ConfigError."""
         try:
-            import jwt  # imported late: it is slow to import and needs a C extension
+            import jwt  # noqa: PLC0415 - it may be missing
         except ImportError:
             raise ConfigError(
                 f"--auth-token jwt needs PyJWT; install it with: {pip_install('raftkv[jwt]')}"
@@ -98,7 +101,9 @@ class JwtTokens:
         self._jwt = jwt
         self._options = options
         self._now = now
-        self._private, self._public = self._read_keys()
+        private, public = self._read_keys()
+        self._private = None if private is None else jwt.Key.load(private, options.method)
+        self._public = jwt.Key.load(public, options.method)
         self._cache: dict[str, tuple[Principal, float]] = {}
 
     async def make(self, user: str, revision: int, grant: Grant) -> str:
@@ -173,7 +178,7 @@ class JwtTokens:
     def _read_key(self, algorithm: Any, name: str, path: str) -> Any:
         try:
             data = Path(path).read_bytes()
-            if not data:  # older versions of PyJWT would sign with it
+            if not data:
                 raise ConfigError(f"--auth-token: {name} {path} is empty: write the key into it")
             key = algorithm.prepare_key(_public_key_in(data) if name == "pub-key" else data)
         except OSError as error:
@@ -192,9 +197,6 @@ def _public_key_in(pem: bytes) -> bytes:
     """Return the public key of a certificate, which etcd accepts as ``pub-key``; other PEM is unchanged."""
     if b"-----BEGIN CERTIFICATE-----" not in pem:
         return pem
-    from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-    from cryptography.x509 import load_pem_x509_certificate
-
     key = load_pem_x509_certificate(pem).public_key()
     return key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
 

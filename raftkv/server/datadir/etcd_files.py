@@ -25,6 +25,8 @@ from raftkv.server.datadir.layout import (
 from raftkv.server.etcd_format.restored import RestoredCluster, read_restored
 from raftkv.server.state.machine import Machine
 from raftkv.server.storage.records import Metadata
+lazy from raftkv.server.etcd_format.bolt import BoltReader
+lazy from raftkv.server.etcd_format.reader import EtcdReader
 
 DATABASE_IS_ASIDE = "database-is-aside"
 """Empty file in ``member/raftkv`` of an import that cannot be finished. A database is a new restore then."""
@@ -164,9 +166,6 @@ class EtcdFiles:
         return f"To keep raftkv's data, delete {console.join(paths)}"
 
     def _load(self) -> Machine:
-        from raftkv.server.etcd_format.bolt import BoltReader
-        from raftkv.server.etcd_format.reader import EtcdReader
-
         name = str(self.database)
         with self.database.open("rb") as file:
             return EtcdReader(BoltReader(file, self.database.stat().st_size, name), name).load()

@@ -15,6 +15,8 @@ from functools import partial
 from hashlib import sha256
 from typing import Any, Final
 
+lazy import bcrypt
+
 from raftkv.errors import (
     AuthFailed,
     AuthNotEnabled,
@@ -283,8 +285,6 @@ def _decode_hash(encoded: str) -> str:
 
 
 def _verify(password: bytes, hashed: bytes) -> bool:
-    import bcrypt  # imported late: the simulator runs without third-party packages
-
     try:
         return bcrypt.checkpw(password, hashed)
     except ValueError:  # no hash, or from etcd one that is not bcrypt's: no password matches
@@ -292,8 +292,6 @@ def _verify(password: bytes, hashed: bytes) -> bool:
 
 
 def _bcrypt(password: bytes, cost: int) -> str:
-    import bcrypt
-
     return bcrypt.hashpw(password, bcrypt.gensalt(cost)).decode("ascii")
 
 

@@ -80,7 +80,8 @@ type CommandResponse = (
 type IsAwaited = Callable[[RequestId], bool]
 """Returns whether a client of this member is waiting for the response to a request."""
 
-type LeaseRequest = LeaseGrantRequest | LeaseRevokeRequest | ExpireLease | CheckpointLeases
+# Not a `type` statement, because isinstance takes it.
+LeaseRequest = LeaseGrantRequest | LeaseRevokeRequest | ExpireLease | CheckpointLeases
 
 
 @dataclass(slots=True)

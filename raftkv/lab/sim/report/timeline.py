@@ -4,8 +4,6 @@ The course records bare cores with this module, also in a browser, where importi
 seconds. The functions that need the simulator therefore import it themselves.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Mapping

@@ -55,7 +55,7 @@ def cluster_executor(address: str, warn: Callable[[str], None] = print) -> Itera
     not installed, the scheduler is unreachable, or a worker has another raftkv.
     """
     try:
-        from distributed import Client
+        from distributed import Client  # noqa: PLC0415 - it may be missing
     except ImportError as error:
         raise ConfigError(f"--dask needs Dask: {pip_install('raftkv[dask]')}") from error
     try:

@@ -1,7 +1,5 @@
 """The events of a run. Checks, triggers, coverage marks and reports all listen to this one stream."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from raftkv.lab.invariants.ledger import Step
