@@ -166,9 +166,22 @@ def test_the_page_says_why_a_cluster_with_users_refuses_it(browser, tmp_path, re
         expect(page.locator("#opinions")).not_to_have_text("connecting")
         page.click("#put")
         expect(page.locator("#answer")).to_contain_text("not sent")
-        assert command("down").returncode == 0
-        command("restart", "n1")  # which fails, because one of three members finds no leader
-        expect(page.locator("#notice")).to_contain_text("has not caught up")
+
+
+def test_a_member_that_starts_alone_shows_its_role_and_term_but_no_data(browser, tmp_path, request):
+    command = Here(tmp_path)
+    request.addfinalizer(command.end)
+    url = command.json("up", "--ports", "auto")["members"][0]["client_url"]
+    assert command("put", "x", "s3cret").returncode == 0
+    assert command("down").returncode == 0
+    command("restart", "n1")  # which fails, because one of three members finds no leader
+    with browser.new_page(viewport=PROJECTOR) as page:
+        page.goto(url)
+        expect(page.locator("#opinions")).to_contain_text("n1 reports: no leader in term")
+        expect(page.locator("#as-of")).to_contain_text("has not caught up")
+        assert "s3cret" not in page.content()
+        assert command("up").returncode == 0
+        expect(page.locator("#as-of")).to_contain_text("1 key on n")
 
 
 def test_the_main_path_works_in_firefox(cluster, tmp_path):

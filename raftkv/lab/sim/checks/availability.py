@@ -14,7 +14,15 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from math import ceil, inf
 
-from raftkv.errors import NodeStopped, NoLeader, NoSpace, NotLeader, RequestTimedOut, TooManyRequests
+from raftkv.errors import (
+    NodeStopped,
+    NoLeader,
+    NoSpace,
+    NotCaughtUp,
+    NotLeader,
+    RequestTimedOut,
+    TooManyRequests,
+)
 from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.checks.health import Health
 from raftkv.lab.sim.checks.steps.leases import LeaseChecks
@@ -579,7 +587,9 @@ class Availability(Listener):
         """
         error = call.answer
         is_unavailable = isinstance(error, NoLeader | NotLeader | NodeStopped | NoSpace)
-        if isinstance(error, RequestTimedOut):
+        # A wait at the gate ends like a read that times out, except for the requests that it refuses early.
+        is_hasty = request.kind is LeaseKeepAliveRequest or getattr(call.request, "serializable", False)
+        if isinstance(error, RequestTimedOut) or (isinstance(error, NotCaughtUp) and not is_hasty):
             may_have_lost_result = request.kind in WRITES and (
                 self._has_skipped_entry(request.stream) or self._has_left_window(call)
             )

@@ -1,5 +1,6 @@
 """Failure reports name the first wrong step, and what led to it."""
 
+import asyncio
 import re
 from dataclasses import replace
 
@@ -65,8 +66,11 @@ def test_skipped_entry_is_named(monkeypatch):
 
 
 def test_stale_read_names_the_member_and_its_role(monkeypatch):
+    wait = ReadBarrier.wait
+
     async def no_wait(self):
-        return None
+        if asyncio.get_running_loop().time() < 2:  # the members catch up after their start
+            await wait(self)
 
     monkeypatch.undo()  # a step check finds it
     monkeypatch.setattr(ReadBarrier, "wait", no_wait)
@@ -223,7 +227,7 @@ def test_member_that_dies_of_a_request_error_fails_the_run(monkeypatch):
 def test_report_names_the_client_and_an_old_fault_that_is_still_active(monkeypatch):
     monkeypatch.undo()  # a step check finds it
     barrier = "self._node.read_barrier()"
-    ignoring_errors = f"asyncio.gather({barrier}, return_exceptions=True)"
+    ignoring_errors = f"__import__('asyncio').gather({barrier}, return_exceptions=True)"
     mutate(monkeypatch, ShortCalls, "_read_barrier", barrier, ignoring_errors)
     text = report(f"at 1.9 isolate n3 both; {PUTS}; at 5 c2 via n3 get k1; heal at 16")
     assert "fault: isolate n3 both" in text and " from c2 at 5.0" in text
