@@ -84,7 +84,7 @@ def test_client_subcommand_collects_no_garbage_until_it_exits() -> None:
 def test_get_imports_no_heavy_modules() -> None:
     """Each of these modules would add a tenth or more to its run time.
 
-    In Python 3.14, argparse itself loads some of them for its colours. With a width, it needs no shutil.
+    argparse itself loads some of them for its colours. With a width, it needs no shutil.
     """
     code = (
         "import argparse, sys; argparse.HelpFormatter('', width=80); by_argparse = {*sys.modules}; "

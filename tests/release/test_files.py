@@ -80,7 +80,6 @@ def fixtures(*kinds, by_default=()):
 def extract(name, directory):
     """Extract a fixture, and return the content that the released code read from it."""
     with tarfile.open(FIXTURES / f"{name}.tar.xz") as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # added in Python 3.11.4
         archive.extractall(directory)
     content = directory / "content.json"
     released = json.loads(content.read_text(encoding="utf-8"))

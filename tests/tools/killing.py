@@ -160,7 +160,7 @@ class Files:
     async def observe(self):
         pass
 
-    def has_violation(self):
+    def check_for_violation(self):
         return False
 
     async def settle(self, record):

@@ -44,7 +44,7 @@ class RunClients(Protocol):
         """Run operations for as long as ``keep_going()``."""
         ...
 
-    def has_violation(self) -> bool:
+    def check_for_violation(self) -> bool:
         """Return whether ``conclude`` is already certain to find a violation. This must be quick."""
         ...
 
@@ -64,7 +64,7 @@ class Check(Protocol):
         """Observe the system from its start until this is cancelled."""
         ...
 
-    def has_violation(self) -> bool:
+    def check_for_violation(self) -> bool:
         """Return whether ``conclude`` is already certain to find a violation. This must be quick."""
         ...
 
@@ -238,7 +238,9 @@ class Run:
             has_failed = verdict_of(self.record.findings, "", ()) is RunVerdict.FAILED
             if has_failed or (self._system.crashes and not self._lost_a_node()):
                 return
-            if self._clients.has_violation() or any(check.has_violation() for check in self._parts.checks):
+            if self._clients.check_for_violation() or any(
+                check.check_for_violation() for check in self._parts.checks
+            ):
                 return
 
     def _lost_a_node(self) -> bool:

@@ -36,7 +36,6 @@ from raftkv.raft.types import (
 )
 
 _VOTING = (RequestVote, RequestVoteReply)
-_LEADER = Role.LEADER  # needed in every step, and Enum attribute access is slow in Python 3.11
 
 
 class Started(NamedTuple):
@@ -137,7 +136,7 @@ class Step(NamedTuple):
     def goes_on_leading(self) -> bool:
         """Whether the member was the leader of the same term before and after the step."""
         before, after = self.before, self.after
-        return before is not None and before.role is after.role is _LEADER and before.term == after.term
+        return before is not None and before.role is after.role is Role.LEADER and before.term == after.term
 
     @property
     def begins_to_lead(self) -> bool:
@@ -471,7 +470,7 @@ class Ledger:
         if sent:
             self._enter_votes(sent)
         member.led = member.leads
-        member.leads = after.term if after.role is _LEADER else 0  # the term that it leads, or 0
+        member.leads = after.term if after.role is Role.LEADER else 0  # the term that it leads, or 0
         if member.leads:
             self.leaders.setdefault(member.leads, node_id)
         self._record_committed(member.log, after)

@@ -360,8 +360,6 @@ class ClientListener:
         connection = request.protocol
         assert isinstance(connection, HttpConnection)
         connection.waiting_since = None
-        if request.version >= (1, 1) and "Host" not in request.headers:  # aiohttp checks this from 3.14
-            return connection.handle_error(request, 400)
         connection.serving = request.content
         try:
             return await self._handler(request)

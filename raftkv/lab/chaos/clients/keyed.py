@@ -113,7 +113,7 @@ class KeyedClients[C: Call](ABC):
         self._has_read_missing_key = False
         self._by_key: dict[Key, list[C]] = defaultdict(list)  # the first ``_indexed`` of ``calls``
         self._indexed = 0
-        self._unchecked: set[Key] = set()  # the keys with a new reply, for ``has_violation``
+        self._unchecked: set[Key] = set()  # the keys with a new reply, for ``check_for_violation``
         self._random = Random(f"{plan.seed}:clients")  # noqa: S311
         self._source = Source(self._random, plan.mix)
         self._generations = Counter[int]()  # for each client, its indeterminate operations so far
@@ -130,7 +130,7 @@ class KeyedClients[C: Call](ABC):
     async def work(self, keep_going: Callable[[], bool]) -> None:
         await self._work(self.count, self.system.nodes, keep_going, self._operate)
 
-    def has_violation(self) -> bool:
+    def check_for_violation(self) -> bool:
         """Check the registers that have new replies. Other histories are too costly to check so often."""
         if self.plan.generator.model != CasRegister.name:
             return False

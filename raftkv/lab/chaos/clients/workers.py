@@ -140,7 +140,7 @@ class Workers:
         until = self.clock() + FINAL_SECONDS
         await together(one.finish(until) for one in self._pool)
 
-    def has_violation(self) -> bool:
+    def check_for_violation(self) -> bool:
         return bool(self.anomalies)
 
     def conclude(self, record: Record) -> None:

@@ -44,9 +44,8 @@ class Replicas:
     def __init__(self, system: EtcdSystem) -> None:
         self._system = system
         self._watchers: dict[str, NodeWatcher] = {}
-        self._compared: dict[
-            str, int
-        ] = {}  # the last revision of each watcher that ``has_violation`` has seen
+        # The last revision of each watcher that ``check_for_violation`` has seen.
+        self._compared: dict[str, int] = {}
 
     def seen(self) -> int:
         """Return the highest revision up to which some watcher has received everything."""
@@ -72,7 +71,7 @@ class Replicas:
                 task.cancel()
             await asyncio.gather(*tasks.values(), return_exceptions=True)
 
-    def has_violation(self) -> bool:
+    def check_for_violation(self) -> bool:
         """Return whether a watch was out of order, or two nodes differ in a revision that is new."""
         watchers = self._watchers.values()
         for watcher in watchers:

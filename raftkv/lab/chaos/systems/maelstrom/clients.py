@@ -131,10 +131,10 @@ class NodeClients(KeyedClients[NodeCall]):
         self.traffic.acknowledged.clear()
         self.traffic.unknown = 0
 
-    def has_violation(self) -> bool:
+    def check_for_violation(self) -> bool:
         """Also check the whole history whenever half of the trace is new, in time for the diagram."""
         if self.network.counts["node"] <= self._checked_messages + MAX_TRACED // 2:
-            return super().has_violation()
+            return super().check_for_violation()
         self._checked_messages = self.network.counts["node"]
         return self.check().verdict.validity is Validity.INVALID
 
