@@ -60,12 +60,12 @@ make_venv() {
             "that needs an environment made at this path, with pip and Python 3.15. Nothing was changed." \
             "Rename it and try again, or install raftkv into your own environment with: pip install -e ."
     base=$(find_python)
-    if [ -e "$venv/.installed-run" ]; then say ".venv has moved, or its Python has changed"; fi
+    if [ -e "$venv/.installed-run" ]; then say ".venv has moved, or its Python has changed, so its packages are replaced"; fi
     say "making .venv with $base"
     # The mark comes first and stays, so that the next call can clear what an interrupted one has left.
     mkdir -p "$venv"
     : >"$mark"
-    rm -rf "$venv"/.installed-* "$venv/.python" "${venv:?}"/*
+    (cd "$venv" && rm -rf .installed-* .python bin checks include lib lib64 share pyvenv.cfg compile.log install.log)
     "$base" -P -m venv "$venv" >&2 ||
         die "$base could not make a virtual environment (on Debian and Ubuntu: apt install python3.15-venv)."
 }
@@ -189,5 +189,5 @@ if [ "${1-}" = test ]; then
     exit
 fi
 install run
-export RAFTKV_DATA="${RAFTKV_DATA:-$here/.raftkv}" RAFTKV_PROGRAM="${RAFTKV_PROGRAM:-$0}"
+export RAFTKV_DATA="${RAFTKV_DATA-$here/.raftkv}" RAFTKV_PROGRAM="${RAFTKV_PROGRAM:-$0}"
 exec "$venv/bin/raftkv" "$@"

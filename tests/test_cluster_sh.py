@@ -99,9 +99,11 @@ def test_a_copied_checkout_gets_a_new_environment(machine):
     machine.install("python3", 15)
     machine.run()
     (machine.checkout / ".venv/lib/stale").touch()
+    (machine.checkout / ".venv/notes.txt").touch()
     machine.checkout = shutil.copytree(machine.checkout, machine.home / "copy", symlinks=True)
     assert machine.run().stdout == "installed for 3.15\n"
     assert not (machine.checkout / ".venv/lib/stale").exists()
+    assert (machine.checkout / ".venv/notes.txt").exists()
 
 
 @pytest.mark.parametrize("failure", ["venv_fails", "pip_error"])

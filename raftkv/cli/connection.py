@@ -244,6 +244,7 @@ def _doubt(arguments: argparse.Namespace, urls: list[str]) -> str:
     """Return why the user may mean another cluster than the one at ``urls``, or ""."""
     if arguments.data or given_endpoints(arguments):
         return ""
+    refuse_empty_variables(arguments, "RAFTKV_ENDPOINTS")
     if etcdctl_means_other(urls):
         return "ETCDCTL_ENDPOINTS names another cluster, and raftkv does not read it"
     layout = local_layout(arguments)
@@ -252,6 +253,13 @@ def _doubt(arguments: argparse.Namespace, urls: list[str]) -> str:
     if layout:
         return advice.doubt_about_inherited_cluster(layout)
     return advice.doubt_about_usual_port(cluster_directory(arguments))
+
+
+def refuse_empty_variables(arguments: argparse.Namespace, *others: str) -> None:
+    """Raise ConfigError if ``RAFTKV_DATA`` or one of ``others`` would choose the cluster, but is empty."""
+    for name in ("RAFTKV_DATA", *others):
+        if os.environ.get(name) == "" and not arguments.data:  # as after NAME=$UNSET
+            raise ConfigError(f"{name} is empty; set it to the cluster that you mean, or unset it")
 
 
 def etcdctl_means_other(urls: list[str]) -> bool:

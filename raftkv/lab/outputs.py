@@ -24,7 +24,7 @@ MAX_NAMED_FILES = 3
 """How many of a user's files a refusal names."""
 
 _HEADING = "<!-- raftkv replaces these files only while they have these checksums:"
-_RECORD = re.compile(rf"\n{_HEADING}\n((?:\w+ .+\n)+)-->\s*\Z".encode())
+_RECORD = re.compile(rf"\n{_HEADING}\n((?:\w+ .+\n)+)-->\n?".encode())
 _ITSELF = "(this file)"
 
 
@@ -58,8 +58,8 @@ def write_page(file: Path, text: str) -> None:
 
 def recorded_checksums(page: Path) -> dict[str, str]:
     """Return the checksums that ``write_generated`` has put into a page, by the files' relative paths."""
-    found = _RECORD.search(_with_plain_line_ends(page.read_bytes())) if page.is_file() else None
-    rows = (row.partition(" ") for row in found[1].decode(errors="replace").splitlines()) if found else ()
+    found = _RECORD.findall(_with_plain_line_ends(page.read_bytes())) if page.is_file() else []
+    rows = (row.partition(" ") for row in found[-1].decode(errors="replace").splitlines()) if found else ()
     return {page.name if name == _ITSELF else name: checksum for checksum, _, name in rows if _is_below(name)}
 
 
@@ -91,8 +91,8 @@ def _refusal(paths: list[Path]) -> str:
         named += f" and {len(paths) - MAX_NAMED_FILES} more"
     return (
         f"nothing was written, because that would replace {named}\n"
-        f"raftkv replaces only what it recognizes as its own, unchanged output; "
-        f"move or delete {'it' if len(paths) == 1 else 'them'}, and run the command again"
+        f"raftkv replaces only what it has written since release 0.11.0, and nobody has changed; "
+        f"move {'it' if len(paths) == 1 else 'them'} away, and run the command again"
     )
 
 
@@ -130,5 +130,7 @@ def check_output(
     path = Path(os.path.realpath(name))
     if path.is_dir() or not path.parent.is_dir():
         raise ConfigError(f"{flag} {name}: give a file in a directory that exists")
-    if Path(name).suffix.lower() in suffixes or str(path) in map(os.path.realpath, filter(None, inputs)):
+    if (suffix := Path(name).suffix).lower() in suffixes:
+        raise ConfigError(f"{flag} {name}: a name that ends in {suffix} could overwrite an input; rename it")
+    if str(path) in map(os.path.realpath, filter(None, inputs)):
         raise ConfigError(f"{flag} {name}: that could overwrite another input or report; rename it")

@@ -58,12 +58,20 @@ def test_keys_values_and_the_arguments_of_programs_may_be_empty(words):
         (["--endpoints", ","], {}, "--endpoints ',' names no member"),
         (["--endpoints", " "], {}, "--endpoints ' ' names no member"),
         ([], {"RAFTKV_ENDPOINTS": ","}, "RAFTKV_ENDPOINTS ',' names no member"),
+        ([], {"RAFTKV_ENDPOINTS": ""}, "RAFTKV_ENDPOINTS is empty"),
+        ([], {"RAFTKV_DATA": ""}, "RAFTKV_DATA is empty"),
         (["--endpoints", "127.0.0.1:1", "--user", ":"], {}, "name is empty"),
     ],
 )
 def test_a_value_made_of_empty_parts_is_refused(tmp_path, words, variables, cause):
     done = Here(tmp_path)("del", "k", *words, RAFTKV_PORTS="auto", **variables)
     assert done.returncode == Exit.USAGE and cause in done.stderr
+
+
+@pytest.mark.parametrize("line", ["clean --yes", "down", "kill n1", "up -n 9", "kube up --secure-port 0"])
+def test_an_empty_variable_chooses_no_local_cluster(tmp_path, line):
+    assert "RAFTKV_DATA is empty" in Here(tmp_path)(*line.split(), RAFTKV_DATA="").stderr
+    assert "is empty" not in Here(tmp_path)(*line.split(), "--data", "x", RAFTKV_DATA="").stderr
 
 
 @pytest.mark.parametrize("text", ["", "\n", "# nothing\n\n\n"])

@@ -220,11 +220,14 @@ def test_deleting_a_member_or_a_cluster_leaves_the_users_files(here, flags, monk
     monkeypatch.setattr("tempfile.tempdir", str(here.directory))
     must(here, "up", "--ports", "auto", "--tls", *flags)
     root = here.root.resolve()
-    own = {root / name for name in ("notes", "n1/backup.db", "n3/backup.db", "certs/mine.pem")}
+    own = {
+        root / name
+        for name in ("notes", "n1/backup.db", "n2/data/backup.db", "n3/backup.db", "certs/mine.pem")
+    }
     for path in own:
         path.write_bytes(OWN)
     must(here, "remove", "n3")
-    must(here, "down")
-    if not flags:
-        assert f"left {root / 'n1/backup.db'} in place" in here("clean", "--yes").stderr
+    done = here("down")
+    done = done if flags else here("clean", "--yes")
+    assert f"left {root / 'n1/backup.db'} in place" in done.stderr
     assert files_in(root).keys() == own

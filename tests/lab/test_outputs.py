@@ -28,7 +28,7 @@ def test_files_of_the_last_set_go_and_the_users_stay(tmp_path):
 def test_one_changed_file_is_named_and_nothing_is_written(tmp_path, name):
     write_generated(tmp_path, "index.html", FIRST)
     path = tmp_path / name
-    path.write_bytes(b"mine" + (path.read_bytes() if path.exists() else b""))
+    path.write_bytes((path.read_bytes() if path.exists() else b"") + b"mine")
     before = content(tmp_path)
     with pytest.raises(ConfigError, match=f"would replace [^,]*{name}\n"):
         write_generated(tmp_path, "index.html", SECOND)

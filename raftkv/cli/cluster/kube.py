@@ -8,7 +8,7 @@ from contextlib import redirect_stdout
 
 from raftkv.cli.cluster.lifecycle import requested_ports, wants_any_ports
 from raftkv.cli.cluster.view import ClusterStatus
-from raftkv.cli.connection import cluster_directory
+from raftkv.cli.connection import cluster_directory, refuse_empty_variables
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_json, print_stderr
 from raftkv.cli.progress import StatusLine
@@ -31,6 +31,7 @@ def up(arguments: argparse.Namespace) -> int:
 
 
 def _up(arguments: argparse.Namespace) -> int:
+    refuse_empty_variables(arguments)
     root, ports, port = cluster_directory(arguments), requested_ports(arguments), arguments.secure_port
     if port is not None and not 0 < port < 65536:
         raise WrongArguments(f"--secure-port {port}: expected a number from 1 to 65535")

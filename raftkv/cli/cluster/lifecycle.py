@@ -14,6 +14,7 @@ from raftkv.cli.connection import (
     credentials,
     etcdctl_variables,
     is_inherited,
+    refuse_empty_variables,
     refuse_other_endpoints,
 )
 from raftkv.cli.exits import Exit
@@ -28,6 +29,7 @@ lazy from raftkv.cli.cluster.settings import describe_settings, remembered_flags
 lazy from raftkv.cli.progress import StatusLine
 lazy from raftkv.lab.cluster import advice
 lazy from raftkv.lab.cluster.creation import are_free
+lazy from raftkv.lab.cluster.removal import left_over
 lazy from raftkv.lab.cores.loader import core_named
 
 WATCH_SECONDS = 1.0
@@ -79,6 +81,7 @@ def _ports_option(arguments: argparse.Namespace) -> str:
 
 def open_cluster(arguments: argparse.Namespace) -> LocalCluster:
     """Open the local cluster, with progress messages on stderr. Raises NoCluster and ConfigError."""
+    refuse_empty_variables(arguments)
     refuse_other_endpoints(arguments)
     return LocalCluster.open(cluster_directory(arguments), print_stderr, StatusLine(), clients_of(arguments))
 
@@ -101,6 +104,7 @@ def report(arguments: argparse.Namespace, text: str, **fields: object) -> int:
 
 
 def _up(root: Path, arguments: argparse.Namespace) -> int:
+    refuse_empty_variables(arguments)
     warn_of_variables()
     ports = requested_ports(arguments)
     if ports and arguments.size is None:
@@ -205,6 +209,8 @@ def _down(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     stopped, root = cluster.down(), cluster.layout.root
     done = f"stopped {', '.join(stopped)}" if stopped else "no member was running"
     removed = bool(cluster.layout.temporary)
+    if removed and root.is_dir():
+        _name_left_files(left_over(cluster.layout))
     kept = "the temporary data is removed" if removed else f"the data stays in {root}"
     return report(arguments, f"{done}; {kept}", stopped=stopped, data=None if removed else str(root))
 
@@ -283,9 +289,13 @@ def _clean(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
         print_stderr(f"nothing was removed; to skip the confirmation, run: {command_hint('clean --yes')}")
         return Exit.USAGE
     left = cluster.clean()
-    for path in left:
-        print_stderr(f"left {path} in place: raftkv did not create it")
+    _name_left_files(left)
     return report(arguments, f"removed the cluster in {root}", removed=str(root), left=list(map(str, left)))
+
+
+def _name_left_files(paths: list[Path]) -> None:
+    for path in paths:
+        print_stderr(f"left {path} in place, because it may be yours")
 
 
 def _confirmed(question: str) -> bool:

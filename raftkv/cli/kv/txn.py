@@ -47,7 +47,7 @@ def run(arguments: argparse.Namespace) -> int:
                 f"one, so this would be a fourth; remove the extra empty lines"
             )
     if not any(body.values()):
-        raise ConfigError("stdin has no compare and no request; pipe the txn in, or type it after `txn -i`")
+        raise ConfigError("stdin has no compare and no request, and a txn needs at least one")
     operations = [*body["success"], *body["failure"]]
     only_reads = all("request_range" in operation for operation in operations)
     serializable = only_reads and all(one["request_range"]["serializable"] for one in operations)

@@ -11,6 +11,7 @@ from raftkv.lab.cluster.layout import Layout, MemberPlace
 from raftkv.lab.cluster.lock import exclusive
 from raftkv.lab.cluster.ports import is_free
 from raftkv.platform.signals import uninterrupted
+from raftkv.text.values import counted
 lazy from raftkv.lab.cluster.restoring import LoadedBackup
 lazy from raftkv.lab.cores.loader import core_named
 lazy from raftkv.raft import Part
@@ -122,7 +123,7 @@ def check_matches(layout: Layout, size: int | None, *, temporary: bool, tls: boo
     if size is not None and size != len(layout.members):
         words = ["add"] if size > len(layout.members) else ["remove", "NAME"]
         change = advice.commands_for(layout, [words], to_delete=True)
-        difference = f"has {len(layout.members)} members, not {size}"
+        difference = f"has {counted(len(layout.members), 'member')}, not {size}"
         raise mismatch(
             layout, f"{difference}; to change that by one while it runs:{change}", "-n and --ports"
         )

@@ -1,12 +1,17 @@
 """Deleting the files of a local cluster, or of one member. A user's own files beside them stay."""
 
 import shutil
+from collections.abc import Iterator
 from pathlib import Path
 
 from raftkv.lab.cluster.errors import NotOurs
-from raftkv.lab.cluster.layout import MARKER, Layout, MemberPlace, remove_gitignore
+from raftkv.lab.cluster.layout import MARKER, MOVE_PREFIX, Layout, MemberPlace, remove_gitignore
 from raftkv.platform.files import DESKTOP_FILES
+from raftkv.server.datadir.layout import DRAFT, MEMBER, OLD_MEMBER_PREFIX
 lazy from raftkv.lab.cluster import certs
+
+_DATA = (f"{MEMBER}/", f"{DRAFT}/", f"{OLD_MEMBER_PREFIX}*/", f"{MOVE_PREFIX}local-*/")
+"""The directories that raftkv creates in a member's data directory."""
 
 
 def remove_member(layout: Layout, member: MemberPlace) -> None:
@@ -18,8 +23,12 @@ def remove_member(layout: Layout, member: MemberPlace) -> None:
         file.unlink(missing_ok=True)
     if data.is_symlink():
         data.unlink()
-    elif data.exists():
-        shutil.rmtree(data)
+    for path in [path for pattern in _DATA for path in data.glob(pattern)]:
+        if path.is_symlink():
+            path.unlink()
+        else:
+            shutil.rmtree(path)
+    remove_if_empty(data)
     remove_if_empty(directory)
 
 
@@ -39,11 +48,14 @@ def remove_cluster(layout: Layout) -> None:
 
 def left_over(layout: Layout) -> list[Path]:
     """Return the user's files that remain after ``remove_cluster``."""
-    own_directories = {*map(layout.folder, layout.members), *([layout.certs] if layout.tls else [])}
-    found = []
-    for path in _entries(layout.root):
-        found += _entries(path) if path in own_directories and not path.is_symlink() else [path]
-    return found
+    own = {*map(layout.folder, layout.members), *map(layout.data, layout.members)}
+    own |= {layout.certs} if layout.tls else set()
+
+    def users_files(directory: Path) -> Iterator[Path]:
+        for path in _entries(directory):
+            yield from users_files(path) if path in own and not path.is_symlink() else [path]
+
+    return list(users_files(layout.root))
 
 
 def remove_if_empty(directory: Path) -> None:

@@ -214,7 +214,7 @@ def test_no_node_or_child_outlives_a_killed_harness(number, tmp_path):
 @pytest.mark.parametrize(
     ("options", "expected"),
     [
-        (["--node", ""], "--node is empty"),
+        (["--node", " "], "--node is empty"),
         (["--node", "'open"], "no closing quotation"),
         (["--node", "./missing"], "there is no program ./missing"),
         (["--node", __file__], "is not executable"),
