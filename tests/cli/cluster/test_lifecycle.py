@@ -154,7 +154,7 @@ def test_up_refuses_a_directory_with_foreign_files(command: Command, one_port: s
     (command.root / "thesis.txt").write_text("mine")
     done = command("up", "--ports", one_port)
     assert done.returncode == Exit.USAGE
-    assert "because it may be yours" in done.stderr
+    assert "raftkv did not create it" in done.stderr
     assert [path.name for path in command.root.iterdir()] == ["thesis.txt"]
 
 
