@@ -77,6 +77,7 @@ def _run_file(path: Path) -> ModuleType:
     import_beside(path)
     source = decode(path.read_bytes(), path.name)
     module = ModuleType(path.stem)
+    del module.__spec__  # with a spec of None, formatting a traceback gives a DeprecationWarning
     module.__file__ = str(path)
     sys.modules.setdefault(path.stem, module)  # dataclasses look up string annotations there
     try:
