@@ -88,8 +88,9 @@ def _cluster_state(error: Exception, arguments: argparse.Namespace) -> str:
     # Without given endpoints, the request has avoided the minority, so that is not the reason.
     is_routed = not given_endpoints(arguments)
     state = explain_failure(layout, () if is_routed else asked)
-    needs_advice = exit_for(error) is Exit.UNKNOWN or type(error).__name__ == "CatchingUp"
-    return f"{state}\n{advice_for(error)}" if state and needs_advice else state
+    if state and type(error).__name__ == "CatchingUp":  # the further lines advise reading from that member
+        return f"{state.splitlines()[0]}\n{advice_for(error)}"
+    return f"{state}\n{advice_for(error)}" if state and exit_for(error) is Exit.UNKNOWN else state
 
 
 def advice_for(error: Exception) -> str:

@@ -126,7 +126,7 @@ def test_common_installers_accept_the_wheel(built: Built, tmp_path: Path) -> Non
 
 def imported() -> set[str]:
     """Return the third-party packages that raftkv imports."""
-    lines = re.compile(r"^\s*(?:from (\w+)[\w.]* import |import (\w+))", re.M)
+    lines = re.compile(r"^\s*(?:lazy )?(?:from (\w+)[\w.]* import |import (\w+))", re.M)
     texts = (path.read_text(encoding="utf-8") for path in (ROOT / "raftkv").rglob("*.py"))
     found = {found[1] or found[2] for text in texts for found in lines.finditer(text)}
     return found - sys.stdlib_module_names - {"raftkv"}

@@ -65,9 +65,17 @@ def _rows(text: str) -> list[tuple[int, dict[str, str]]]:
     """Return the line number and the cells, by column, of each row below the header."""
     separator, header = _header(text)
     columns = _columns(header)
+    if "comment" not in columns and (unknown := header.cells[columns["points"] + 1 :]) and unknown[0]:
+        raise ValueError(
+            f"line {header.number}: if students are to see the column {unknown[0]!r}, name it comment; "
+            "otherwise add a column of that name"
+        )
+    swallowed_row = re.compile(rf"\n.*[{separator}] ?\d+ ?[{separator}]")
     rows = []
     for number, cells in read_csv(text, separator):
         if number > header.number and cells != header.cells and not NOT_A_STUDENT.fullmatch(cells[0]):
+            if any(map(swallowed_row.search, cells)):
+                raise ValueError(f"line {number}: a closing quote is missing, so a cell runs into later rows")
             padded = _fitted(Line(number, cells), len(header.cells), columns, separator)
             rows.append((number, {name: padded[position] for name, position in columns.items()}))
     return rows
@@ -97,6 +105,7 @@ def _fitted(line: Line, width: int, columns: Mapping[str, int], separator: str) 
     cells = [*line.cells, *[""] * (width + 1 - len(line.cells))]
     points, following = cells[columns["points"]], cells[columns["points"] + 1]
     may_be_decimals = columns.get("comment") == columns["points"] + 1 or any(cells[width:])
+    may_be_decimals &= bool(_EXERCISE.fullmatch(cells[columns["exercise"]]))
     if separator == "," and may_be_decimals and points.isdecimal() and following.isdecimal():
         raise ValueError(
             f"line {line.number}: if {points},{following} is one number, write {points}.{following}"
@@ -147,7 +156,7 @@ def open_cases(grades: Sequence[Grade]) -> str:
     for grade in grades:
         if grade.is_undecided:
             reason = f"no grade, of {grade.max_points} points: {grade.obstacle or grade.why}"
-        elif grade.is_late and not grade.is_decided:
+        elif _is_open_and_late(grade):
             reason = f"late; the check gives {grade.points} of {grade.max_points} points"
         else:
             continue
@@ -155,8 +164,12 @@ def open_cases(grades: Sequence[Grade]) -> str:
     return write_csv(rows)
 
 
+def _is_open_and_late(grade: Grade) -> bool:
+    return grade.is_late and not (grade.is_decided or grade.comment)
+
+
 def late_warnings(grades: Sequence[Grade]) -> list[str]:
     """Return a warning that names the late answers without a decision."""
-    late = [one for one in grades if one.is_late and not one.is_decided]
+    late = list(filter(_is_open_and_late, grades))
     names = ", ".join(f"{one.student.id} ({lessons()[one.exercise].name}.py)" for one in late)
-    return [f"Canvas marks as late: {names}; a penalty needs a row in --decisions"] if late else []
+    return [f"Canvas marks as late: {names}; give their points, or a comment, in --decisions"] if late else []

@@ -28,7 +28,7 @@ WITHOUT_TWIST = "The answer was graded as standard Raft, without a twist."
 
 CLEARS_TWIST = "If you have a twist, choose it again after the following command."
 
-ON_IMPORTS = "If the import works on your computer, replace the library, which the grader lacks."
+ON_IMPORTS = "The grader has neither your other files nor every library."
 
 NOT_GRADED = "Not graded, so your teacher has to decide:"
 

@@ -40,7 +40,9 @@ class Export(NamedTuple):
             directory: [index.id_of(*one) or one.name or one.email or directory for one in group]
             for directory, group in self.submitters.items()
         }
-        for upload in self.uploads:
+        missing = directories.keys() - {one.parts[0] for one in self.uploads}
+        lost = [Upload((name, name), problem="it is missing from the export") for name in sorted(missing)]
+        for upload in (*self.uploads, *lost):
             top, *below = upload.parts
             yield from (upload._replace(parts=(name, *below)) for name in directories.get(top) or [top])
 

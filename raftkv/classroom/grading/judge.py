@@ -228,7 +228,7 @@ def stop_warnings(grades: Sequence[Grade]) -> list[str]:
             place = f" at {one.place}" if one.place else ""
             warnings.append(
                 f"{result} an import fails{place}: {one.import_error} "
-                "If the student has used a further library, install it and grade again."
+                "If that is a library, install it and grade again. Otherwise, use --decisions."
             )
     return warnings
 

@@ -249,7 +249,7 @@ def _with_roster(source: Path, uploads: Sequence[Upload], rows: Sequence[Row], *
         for row in known.values()
     ]
     if has_stray_work:
-        doubts = {one.id: MAY_BE_UNMATCHED for one in students if not one.answers} | doubts
+        doubts = dict.fromkeys(known, MAY_BE_UNMATCHED) | doubts
     return Class([one._replace(doubt=doubts.get(one.id, "")) for one in students], warnings)
 
 
@@ -310,8 +310,8 @@ def is_undecided(student: Student, exercise: int) -> bool:
     """Return whether the teacher must resolve unclear files before the student has a grade."""
     if student.is_decided(exercise):
         return False
-    if exercise in student.answers:
-        return bool(student.answers[exercise].problem)
+    if choice := student.answers.get(exercise):
+        return bool(choice.problem or (choice.is_stub and student.doubt))
     return bool(student.doubt or (student.others and not student.answers))
 
 
@@ -329,7 +329,7 @@ def read_submission(student: Student, lesson: Lesson) -> str:
     choice = student.answers.get(lesson.number)
     if choice is None and student.others and not student.doubt:
         raise ValueError(f"nothing was handed in as {lesson.name}.py; other files: {listed(student.others)}")
-    if choice is None:
+    if choice is None or (choice.is_stub and student.doubt):
         raise ValueError(student.doubt or "nothing was handed in")
     if choice.problem:
         raise ValueError(choice.problem)

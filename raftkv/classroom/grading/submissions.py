@@ -154,7 +154,8 @@ def choose_answers(files: Sequence[Handed]) -> dict[int, Choice]:
     for number, some in candidates.items():
         lesson = lessons()[number]
         if answers := [one for one in some if not _is_stub(one.upload.source, lesson)]:
-            choices[number] = _choose(f"{lesson.name}.py", answers)
+            is_late = any(_is_marked_late(part) for one in answers for part in one.upload.parts)
+            choices[number] = _choose(f"{lesson.name}.py", answers)._replace(is_late=is_late)
         else:
             choices[number] = Choice(some[0].upload.source, is_stub=True)
     return choices
@@ -194,7 +195,7 @@ def _choose(expected: str, files: Sequence[Handed]) -> Choice:
     note = "" if has_right_name else f"{chosen.upload.path} is taken as {expected}"
     if differing:
         note = f"{chosen.upload.path} is used; different and not graded: {listed(_paths(differing))}"
-    return Choice(chosen.upload.source, note=note, is_late=any(map(_is_marked_late, chosen.upload.parts)))
+    return Choice(chosen.upload.source, note=note)
 
 
 def _is_marked_late(name: str) -> bool:

@@ -11,7 +11,7 @@ from raftkv.cli.connection import connect
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import Summary, format_size, print_result, print_table
 from raftkv.client import SyncClient
-from raftkv.client.errors import BACKUP_NOT_CAUGHT_UP, CatchingUp
+from raftkv.client.errors import CatchingUp
 from raftkv.errors import ConfigError, DataDirInUse
 from raftkv.platform import files
 from raftkv.server.backup_file import Backup, format_of, verify_backup
@@ -75,8 +75,13 @@ def _backup_source(arguments: argparse.Namespace) -> Callable[[Callable[[bytes],
 def _download(client: SyncClient, write: Callable[[bytes], object], *, etcd_format: bool) -> None:
     try:
         client.backup(write, etcd_format=etcd_format)
-    except CatchingUp as error:  # with a login, that is refused first, and without the advice
-        raise CatchingUp(error.status, error.code, BACKUP_NOT_CAUGHT_UP) from None
+    except CatchingUp as error:  # that text also comes from a member that has lost its majority later
+        raise CatchingUp(
+            error.status,
+            error.code,
+            "raftkv: no majority confirms that this member has every write, so it gives no backup. "
+            "If no majority can return, stop the member and run: raftkv snapshot save FILE --data-dir DIR",
+        ) from None
 
 
 def status(arguments: argparse.Namespace) -> int:

@@ -71,12 +71,24 @@ def test_points_and_comments_are_each_optional(tmp_path):
             for text in ("4.01", "-1", "nan", "50%", "1.000", "3/4")
         ),
         ("bert,2,2,5", "line 2: if 2,5 is one number, write 2.5"),
+        ('bert,2,1,"see me\ncleo,2,1,late\nanna,2,0,"copied"', "line 2: a closing quote is missing"),
+        ("Brown, Bert,2,1,x", "line 2: there is no student 'Brown'"),
         ('bert,2,1,"open', "line 2: a closing quote is missing"),
     ],
 )
 def test_a_wrong_row_is_refused_with_its_line(tmp_path, rows, message):
     with pytest.raises(ConfigError, match=message):
         decided(tmp_path, f"{HEADER}{rows}\n")
+
+
+def test_comments_under_another_header_are_not_dropped(tmp_path):
+    with pytest.raises(ConfigError, match=r"line 1: .* 'Kommentar', name it comment"):
+        decided(tmp_path, "student,exercise,points,Kommentar\nbert,2,1,gut\n")
+
+
+def test_a_late_resubmission_is_late(tmp_path):
+    files = {"brownbert_1002_1_ex00_tape.py": "first", "brownbert_LATE_1002_2_ex00_tape-1.py": TAPE}
+    assert read_class(*write(tmp_path, files, ROSTER)).students[1].answers[0].is_late
 
 
 def test_a_refused_file_leaves_no_results(tmp_path, capsys):

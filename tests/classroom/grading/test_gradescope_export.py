@@ -66,6 +66,12 @@ def test_a_submitter_who_matches_nobody_is_named_and_causes_no_zero(tmp_path):
     assert is_undecided(students[1], 2)
 
 
+def test_a_submission_that_the_export_lacks_gets_no_grade(tmp_path):
+    files = {name: text for name, text in export().items() if "submission_12" not in name}
+    students, _, _ = read_class(*write(tmp_path, files))
+    assert [one.id for one in students if is_undecided(one, 2)] == ["private", "cleo"]
+
+
 def test_a_students_own_metadata_is_only_another_file(tmp_path):
     students, _, _ = read_class(*write(tmp_path, export("mallory/") | {"anna/ex02_vote.py": "real"}))
     assert [one.id for one in students] == ["anna", "mallory"] and answers(students)["anna"] == "real"

@@ -163,9 +163,7 @@ def test_the_teachers_page_and_a_kit_name_a_failed_import_in_a_method(tmp_path, 
     assert main(["grade", str(tmp_path / "class"), "--out", "html"]) == 0
     page, errors = capsys.readouterr()
     (warning,) = re.findall("warning: (.*)", errors)
-    assert (
-        "further library" in warning and "NotInventedYet" in warning and f"<li>{escape(warning)}</li>" in page
-    )
+    assert "install it" in warning and "NotInventedYet" in warning and f"<li>{escape(warning)}</li>" in page
 
     (tmp_path / "settings.json").write_text(json.dumps({"service": "classroom", "exercises": [2]}))
     assert autograder.main(str(tmp_path / "settings.json"), str(tmp_path / "class/anna")) == 1

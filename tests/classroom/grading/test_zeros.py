@@ -64,7 +64,8 @@ def test_a_failure_of_raftkv_itself_is_no_grade(tmp_path, monkeypatch):
     ],
 )
 def test_work_that_matches_nobody_may_be_that_of_anyone_without_an_answer(tmp_path, stray, is_doubt):
-    files = {"anna/ex00_tape.py": TAPE, "cleo/.keep": "", stray: "work"}
+    stub = lessons()[2].stub.read_text(encoding="utf-8")
+    files = {"anna/ex02_vote.py": VOTE, "cleo/ex02_vote.py": stub, "dora/ex00_tape.py": TAPE, stray: "work"}
     students = read_class(*write(tmp_path, files, "student\nanna\nbert\ncleo\ndora\n")).students
     assert [is_undecided(one, 2) for one in students] == [False, is_doubt, is_doubt, is_doubt]
 
