@@ -79,7 +79,7 @@ def page_blocks(number: int, chapter: Chapter, recording: dict[str, Any]) -> Ite
             yield folded(note["title"], note["text"].replace('href="#learn/', f'href="{course}#learn/'))
     if chapter.exercises:
         yield "## Exercises"
-        titles = {one: lessons()[one].outline.title for one in chapter.exercises}
+        titles = {one: lessons()[one].exercise.title for one in chapter.exercises}
         yield "\n".join(f"- [{one}\\. {title}]({course}#write/{one})" for one, title in titles.items())
     yield f'<script src="../{SCRIPT}"></script>'
 

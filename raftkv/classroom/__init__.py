@@ -21,9 +21,8 @@ directory, so no other module changes. Copy ``ex02_vote``, replace the name and 
 (docs/course/teacher.md has the commands), and edit it. The package contains:
 
 ``__init__.py``
-    ``EXERCISE``, an ``Exercise`` (``raftkv.classroom.exercise``) with the ``check``. The title, what the
-    student writes and the estimated minutes go into ``OUTLINES`` (``raftkv.classroom.outlines``) instead.
-    An exercise on the core also defines the student's base class:
+    ``EXERCISE``, an ``Exercise`` (``raftkv.classroom.exercise``) with the title, what the student writes, the
+    estimated minutes and the ``check``. An exercise on the core also defines the student's base class:
     raftkv's core with the methods in question replaced by ``raise NotWritten``, so that ``super()`` is not an
     answer. The results of the student's methods are checked against the base class's return annotations,
     which must be plain types such as ``bool``. The base class may also provide helper methods.

@@ -8,8 +8,6 @@ from pathlib import Path
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from raftkv.classroom.outlines import OUTLINES, Outline
-
 if TYPE_CHECKING:  # not lazy imports, because creating a NamedTuple would run those
     from raftkv.classroom.answer import Answer
     from raftkv.classroom.card import Card
@@ -57,6 +55,7 @@ class Submission(NamedTuple):
 class Exercise(NamedTuple):
     """The definition of an exercise, which its package exports as ``EXERCISE``.
 
+    - ``seam``: a short description of what the student writes.
     - ``check``: returns the failure report for an answer, or None. It must be deterministic.
     - ``claims``: the properties that its reports can name, besides the shared invariants.
     - ``debug``: replays a report up to a given step, stops in the student's code there, and returns the
@@ -69,6 +68,9 @@ class Exercise(NamedTuple):
     - ``changes``: for a twist, the class whose methods the solution must add.
     """
 
+    title: str
+    seam: str
+    minutes: int
     check: Callable[[Answer, Effort], Card | None]
     claims: tuple[Claim, ...] = ()
     debug: Callable[[Answer, Card, int], str] | None = None
@@ -84,12 +86,6 @@ class Lesson(NamedTuple):
     number: int
     name: str
     twist: str = ""
-
-    @property
-    def outline(self) -> Outline:
-        """The exercise's line in the table of contents. Its title names the twist."""
-        outline = OUTLINES[self.name]
-        return outline._replace(title=f"{outline.title} ({self.twist})") if self.twist else outline
 
     @property
     def package(self) -> ModuleType:
@@ -180,5 +176,6 @@ class Lesson(NamedTuple):
 
 @cache
 def lessons() -> dict[int, Lesson]:
-    """Return all exercises by number."""
-    return {int(name[2:4]): Lesson(int(name[2:4]), name) for name in OUTLINES}
+    """Return all exercises by number, one for each directory ``exNN_name``."""
+    names = sorted(folder.name for folder in EXERCISES_DIRECTORY.glob("ex[0-9][0-9]_*"))
+    return {int(name[2:4]): Lesson(int(name[2:4]), name) for name in names}

@@ -29,7 +29,7 @@ def _row(workspace: Workspace, lesson: Lesson) -> str:
     file = workspace.file(lesson)
     card = verdict(file, lesson, Effort())
     cells = (
-        f"{lesson.number}. {lesson.outline.title}",
+        f"{lesson.number}. {lesson.exercise.title}",
         _state(card),
         workspace.noted(lesson, "checks"),
         workspace.noted(lesson, "hints"),

@@ -30,7 +30,7 @@ def check_source(
     lesson = lessons()[number].twisted(twist)
     effort = Effort(seed)
     html = ""
-    title = f"exercise {number}, {lesson.outline.title}"
+    title = f"exercise {number}, {lesson.exercise.title}"
     with TemporaryDirectory() as directory, no_breakpoint():
         path = Path(directory, f"{lesson.name}.py").resolve()
         path.write_text(source, encoding="utf-8", errors="replace")
@@ -40,7 +40,7 @@ def check_source(
             card = with_logs(lesson, answer, card)
         if card is not None and page:
             drawn = () if isinstance(answer, Card) else drawings(lesson, answer, card)
-            html = page_of(card, f"Exercise {number}, {lesson.outline.title}", drawn, source)
+            html = page_of(card, f"Exercise {number}, {lesson.exercise.title}", drawn, source)
     progress: tuple[Progress, ...] = card.progress if card else all_passed(lesson, effort)
     failure = card or NO_FAILURE
     if card is not None:

@@ -22,13 +22,13 @@ ROOT = Path(__file__).parents[2]
 def test_the_guide_has_a_lesson_plan_and_mistakes_for_each_exercise(lesson: Lesson) -> None:
     section = section_on(lesson)
     assert all(f"**{part}:**" in section for part in ("Goal", "Board", "Beyond the checks"))
-    assert f"**Points:** {lesson.outline.minutes // 10}. In parts: " in section
+    assert f"**Points:** {lesson.exercise.minutes // 10}. In parts: " in section
     assert len(ROW.findall(section)) >= 3
     assert all((HERE / "wrong" / row[2]).is_file() for row in ROW.finditer(section))
 
 
 def section_on(lesson: Lesson) -> str:
-    title = f"\n## {lesson.number}. {lesson.outline.title}\n"
+    title = f"\n## {lesson.number}. {lesson.exercise.title}\n"
     _, found, rest = GUIDE.read_text(encoding="utf-8").partition(title)
     assert found
     return rest.partition("\n##")[0]

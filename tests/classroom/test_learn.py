@@ -17,6 +17,7 @@ from raftkv.classroom.card import Card, CardStep
 from raftkv.classroom.claims import PROGRESS
 from raftkv.classroom.drawing import drawings
 from raftkv.classroom.exercise import Effort, Lesson, lessons
+from raftkv.classroom.outlines import outline_of
 from raftkv.cli.main import main
 from tests.classroom.answers import HERE, check
 
@@ -573,3 +574,11 @@ def test_a_check_forks_without_a_warning(workspace: Path) -> None:
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout.split()[0]) == (1, "WRONG")
     assert "fork" not in done.stderr
+
+
+def test_the_list_shows_what_the_exercises_define_without_importing_them(tmp_path):
+    assert [outline_of(one) for one in lessons().values()] == [one.exercise[:3] for one in lessons().values()]
+    code = "import sys; from raftkv.cli.main import main; main(['learn', 'list']); print(*sys.modules)"
+    assert "raftkv.classroom.exercises" not in subprocess.check_output(
+        [sys.executable, "-c", code], text=True
+    )

@@ -30,6 +30,7 @@ from raftkv.classroom.site.program_recording import split_off
 from raftkv.classroom.site.recording import record_demonstration, record_trace
 from raftkv.cli.main import main
 from raftkv.errors import ConfigError
+from raftkv.lab.outputs import write_generated
 from tests.checkout import ROOT
 from tests.classroom.answers import COUNTS_OLD_TERMS
 from tests.examples import scaled
@@ -330,8 +331,9 @@ def course_in(site):
 def test_a_build_replaces_the_previous_one_and_has_no_solutions_unless_asked(tmp_path):
     require("npm")
     assets = tmp_path / builder.ASSETS
-    assets.mkdir()
-    (assets / "old").write_text("a solution")
+    write_generated(
+        tmp_path, "index.html", {"index.html": b"earlier", f"{builder.ASSETS}/old": b"a solution"}
+    )
     (tmp_path / "CNAME").write_text("the teacher's")
     assert main(["learn", "site", str(tmp_path), "--exercise", "6", "--exercise", "2"]) == 0
     assert {one.name for one in tmp_path.iterdir()} == {"CNAME", "index.html", builder.ASSETS}
@@ -444,7 +446,7 @@ def test_the_browser_does_not_import_the_simulated_server():
 def test_bad_arguments_change_nothing(tmp_path, capsys):
     (tmp_path / "index.html").write_text("my page")
     for arguments, error in (
-        ([str(tmp_path)], "is not raftkv's"),
+        ([str(tmp_path)], "would replace"),
         ([str(tmp_path / "index.html")], "is not a directory"),
         ([str(tmp_path / "new"), "--exercise", "99"], "there is no exercise 99"),
     ):

@@ -40,7 +40,7 @@ def failure_picture(page: Page, work: Path, images: Path) -> None:
     assert isinstance(answer, Answer)
     card = lesson.exercise.check(answer, Effort())
     assert card is not None
-    title, drawn = f"Exercise 6, {lesson.outline.title}", drawings(lesson, answer, card)
+    title, drawn = f"Exercise 6, {lesson.exercise.title}", drawings(lesson, answer, card)
     (work / "failure.html").write_text(failure_page(card, title, drawn, WRONG.read_text()), encoding="utf-8")
     page.goto((work / "failure.html").as_uri())
     page.screenshot(path=images / "card.png")

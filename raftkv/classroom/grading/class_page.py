@@ -52,7 +52,7 @@ def class_page(
 ) -> str:
     """Return the report as a self-contained HTML page."""
     grade_rows = [own for _, own in students]  # all have the same exercises
-    titles = {grade.exercise: lessons()[grade.exercise].outline.title for grade in grade_rows[0]}
+    titles = {grade.exercise: lessons()[grade.exercise].exercise.title for grade in grade_rows[0]}
     exercises = "".join(f'<th title="{escape(title)}">{number}</th>' for number, title in titles.items())
     listed = "".join(f"<li>{number}. {escape(title)}</li>" for number, title in titles.items())
     rows = "\n".join(_row(student, own, explained) for student, own in students)
@@ -92,7 +92,7 @@ def projector_page(grades: Sequence[Grade]) -> str:
     for number in dict.fromkeys(grade.exercise for grade in grades):
         answers = [grade for grade in grades if grade.exercise == number]
         right, count = sum(grade.has_passed for grade in answers), len(answers)
-        title = escape(lessons()[number].outline.title)
+        title = escape(lessons()[number].exercise.title)
         meter = f'<meter max={count} value={right} aria-label="right answers"></meter>'
         rows.append(f"<tr><th>{number}. {title}</th><td>{meter} {right} of {count} right</td></tr>")
     return f"""\

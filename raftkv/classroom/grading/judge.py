@@ -153,7 +153,7 @@ def can_be_graded() -> list[int]:
 
 def points_of(lesson: Lesson) -> int:
     """Return the default points for a correct answer."""
-    return lesson.outline.minutes // 10
+    return lesson.exercise.minutes // 10
 
 
 def grade(
@@ -295,7 +295,7 @@ def _grade(
     """Grade one answer. Return its fingerprints too, which are compared when the whole class is graded."""
     lesson = lessons()[exercise].twisted(student.twist)
     max_points = points_of(lesson)
-    grade = Grade(student, exercise, lesson.outline.title, points=0, max_points=max_points)
+    grade = Grade(student, exercise, lesson.exercise.title, points=0, max_points=max_points)
     try:
         source = read_submission(student, lesson)
     except ValueError as error:

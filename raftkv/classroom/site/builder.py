@@ -239,8 +239,8 @@ def _exercise(lesson: Lesson, *, solutions: bool) -> dict[str, Any]:
     return {
         "number": lesson.number,
         "file": f"{lesson.name}.py",
-        "title": lesson.outline.title,
-        "minutes": lesson.outline.minutes,
+        "title": lesson.exercise.title,
+        "minutes": lesson.exercise.minutes,
         "stub": STUB_COMMANDS.sub("", lesson.stub.read_text(encoding="utf-8")),
         "tasks": {twist: _markdown(_task(one.text, trace)) for twist, one in variants.items()},
         "solutions": {twist: one.answer for twist, one in variants.items()} if solutions else None,

@@ -10,6 +10,7 @@ lazy import subprocess
 lazy import webbrowser
 
 from raftkv.classroom.exercise import Effort, Lesson, lessons
+from raftkv.classroom.outlines import outline_of
 from raftkv.classroom.workspace import Workspace
 from raftkv.cli.course.parser import exercise_numbers
 from raftkv.cli.exits import Exit
@@ -73,16 +74,10 @@ def _set_twist(desk: Workspace, lesson: Lesson, twist: str) -> None:
 
 
 def _list(desk: Workspace) -> int:
-    rows = [
-        (
-            number,
-            lesson.outline.title,
-            lesson.outline.seam,
-            f"{lesson.outline.minutes} min",
-            desk.state(lesson),
-        )
-        for number, lesson in lessons().items()
-    ]
+    rows = []
+    for number, lesson in lessons().items():
+        title, seam, minutes = outline_of(lesson)
+        rows.append((number, title, seam, f"{minutes} min", desk.state(lesson)))
     print_table(("N", "EXERCISE", "YOU WRITE", "TAKES", "STATE"), rows)
     return Exit.OK
 
@@ -178,7 +173,7 @@ def _long_verdict(file: Path, lesson: Lesson, effort: Effort) -> tuple[Card | No
 
 def _success_lines(lesson: Lesson, file: Path, effort: Effort) -> Iterator[str]:
     """Yield the message for a correct answer, with suggestions for what to try next."""
-    yield f"RIGHT  exercise {lesson.number}, {lesson.outline.title}"
+    yield f"RIGHT  exercise {lesson.number}, {lesson.exercise.title}"
     if progress := all_passed(lesson, effort):
         yield summary(progress)
     yield f"compare with the reference solution: {command_hint(f'learn solution {lesson.number}')}"
@@ -204,7 +199,7 @@ def _show(desk: Workspace, lesson: Lesson, arguments: argparse.Namespace) -> int
     drawn = () if isinstance(answer, Card) else drawings(lesson, answer, card)
     file = desk.file(lesson).with_suffix(".html")
     source = desk.file(lesson).read_text(encoding="utf-8", errors="replace")
-    return _open_page(file, page(card, f"Exercise {lesson.number}, {lesson.outline.title}", drawn, source))
+    return _open_page(file, page(card, f"Exercise {lesson.number}, {lesson.exercise.title}", drawn, source))
 
 
 def _show_scenario(name: str) -> int:

@@ -28,7 +28,7 @@ VOTE = "ex02_vote.py"
 TAPE = lessons()[0].solution.read_text(encoding="utf-8")
 """The right answer that is quickest to grade."""
 
-POINTS = str(lessons()[0].outline.minutes // 10)
+POINTS = str(lessons()[0].exercise.minutes // 10)
 
 
 def zipped(files, method=ZIP_DEFLATED):

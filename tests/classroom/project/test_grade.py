@@ -405,7 +405,7 @@ def test_a_teacher_chooses_stages_and_points(tmp_path, capsys):
     assert found["stages"][1]["repeat"].endswith("--stage 7 --seed 4")
 
 
-@pytest.mark.parametrize("text", ["0", "16", "6-1", "1=", "1=-2", "1=nan", "x", "", "1,", "1-999"])
+@pytest.mark.parametrize("text", ["0", "16", "6-1", "1=", "1=-2", "1=nan", "x", " ", "1,", "1-999"])
 def test_a_wrong_choice_of_stages_is_refused(text, tmp_path, capsys):
     assert (
         main(

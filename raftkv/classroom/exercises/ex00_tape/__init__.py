@@ -173,4 +173,11 @@ def _place(name: str, file: str, source: str) -> str:
     return f"{file}:{found[-1]} {name}" if found else file
 
 
-EXERCISE = Exercise(check=check, claims=tuple(question.claim for question in QUESTIONS), examine=examine)
+EXERCISE = Exercise(
+    "Read a trace",
+    seam="five answers, no code",
+    minutes=20,
+    check=check,
+    claims=tuple(question.claim for question in QUESTIONS),
+    examine=examine,
+)

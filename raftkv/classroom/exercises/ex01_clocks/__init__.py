@@ -93,4 +93,11 @@ CHECK = CoreRules(
     seeds=60,
 )
 
-EXERCISE = Exercise(check=CHECK, claims=CHECK.claims, debug=CHECK.debug)
+EXERCISE = Exercise(
+    "Election timeout",
+    seam="two methods of the core",
+    minutes=30,
+    check=CHECK,
+    claims=CHECK.claims,
+    debug=CHECK.debug,
+)

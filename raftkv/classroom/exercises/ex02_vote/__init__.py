@@ -26,4 +26,11 @@ CHECK = CoreRules(
     RaftWithoutVote, ("grant_vote", "log_is_up_to_date"), Path(__file__).with_name("cases.txt"), specs=SPECS
 )
 
-EXERCISE = Exercise(check=CHECK, claims=CHECK.claims, debug=CHECK.debug)
+EXERCISE = Exercise(
+    "Granting votes",
+    seam="two methods of the core",
+    minutes=40,
+    check=CHECK,
+    claims=CHECK.claims,
+    debug=CHECK.debug,
+)

@@ -56,4 +56,11 @@ CHECK = CoreRules(
     RaftWithoutCount, ("has_won", "on_vote_reply"), Path(__file__).with_name("cases.txt"), specs=SPECS
 )
 
-EXERCISE = Exercise(check=CHECK, claims=CHECK.claims, debug=CHECK.debug)
+EXERCISE = Exercise(
+    "Counting votes",
+    seam="two methods of the core",
+    minutes=40,
+    check=CHECK,
+    claims=CHECK.claims,
+    debug=CHECK.debug,
+)

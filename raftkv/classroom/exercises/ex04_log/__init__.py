@@ -68,4 +68,11 @@ CHECK = CoreRules(
     RaftWithoutMerge, ("check_previous", "merge_entries"), Path(__file__).with_name("cases.txt"), specs=SPECS
 )
 
-EXERCISE = Exercise(check=CHECK, claims=CHECK.claims, debug=CHECK.debug)
+EXERCISE = Exercise(
+    "AppendEntries on the follower",
+    seam="two methods of the core",
+    minutes=60,
+    check=CHECK,
+    claims=CHECK.claims,
+    debug=CHECK.debug,
+)

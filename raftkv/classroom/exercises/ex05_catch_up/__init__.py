@@ -70,4 +70,11 @@ CHECK = CoreRules(
     kinds=STABLE_LEADERS,
 )
 
-EXERCISE = Exercise(check=CHECK, claims=CHECK.claims, debug=CHECK.debug)
+EXERCISE = Exercise(
+    "nextIndex and matchIndex",
+    seam="two methods of the core",
+    minutes=60,
+    check=CHECK,
+    claims=CHECK.claims,
+    debug=CHECK.debug,
+)

@@ -53,4 +53,11 @@ CHECK = OneEntryPerMessage(
     RaftWithoutCommit, ("committed_up_to",), Path(__file__).with_name("cases.txt"), specs=SPECS
 )
 
-EXERCISE = Exercise(check=CHECK, claims=CHECK.claims, debug=CHECK.debug)
+EXERCISE = Exercise(
+    "Advancing commitIndex",
+    seam="one method of the core",
+    minutes=30,
+    check=CHECK,
+    claims=CHECK.claims,
+    debug=CHECK.debug,
+)

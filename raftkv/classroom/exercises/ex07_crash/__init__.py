@@ -23,4 +23,11 @@ PROMISES = CoreRules(RaftWithoutPromises, ("is_durable",), HERE / "cases.txt", s
 
 CHECK = Parts(RECOVERY, PROMISES)
 
-EXERCISE = Exercise(check=CHECK, claims=CHECK.claims, debug=CHECK.debug)
+EXERCISE = Exercise(
+    "Crash recovery",
+    seam="recovery of a small log, one method of the core",
+    minutes=90,
+    check=CHECK,
+    claims=CHECK.claims,
+    debug=CHECK.debug,
+)

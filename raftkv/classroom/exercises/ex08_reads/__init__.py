@@ -45,4 +45,11 @@ READS = CoreRules(
 
 CHECK = Parts(RETRIES, READS)
 
-EXERCISE = Exercise(check=CHECK, claims=CHECK.claims, debug=CHECK.debug)
+EXERCISE = Exercise(
+    "ReadIndex and client sessions",
+    seam="three methods of the core, one of the state machine",
+    minutes=90,
+    check=CHECK,
+    claims=CHECK.claims,
+    debug=CHECK.debug,
+)

@@ -32,4 +32,11 @@ TAKING = CoreRules(
 
 CHECK = Parts(SAVING, TAKING)
 
-EXERCISE = Exercise(check=CHECK, claims=CHECK.claims, debug=CHECK.debug)
+EXERCISE = Exercise(
+    "Snapshots",
+    seam="a crash-safe save, two methods of the core",
+    minutes=90,
+    check=CHECK,
+    claims=CHECK.claims,
+    debug=CHECK.debug,
+)

@@ -11,4 +11,11 @@ __all__ = ["Change", "Compacted", "HubWithoutRules", "Watcher"]
 
 CHECK = WatchCheck(Path(__file__).with_name("cases.txt"))
 
-EXERCISE = Exercise(check=CHECK, claims=CHECK.claims, debug=CHECK.debug)
+EXERCISE = Exercise(
+    "Watch",
+    seam="two methods of a watch hub",
+    minutes=60,
+    check=CHECK,
+    claims=CHECK.claims,
+    debug=CHECK.debug,
+)

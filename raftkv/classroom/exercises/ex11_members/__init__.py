@@ -58,4 +58,11 @@ CHECK = CoreRules(
     kinds=schedules.BRISK + schedules.weighted({schedules.change: 16, schedules.start: 6}),
 )
 
-EXERCISE = Exercise(check=CHECK, claims=CHECK.claims, debug=CHECK.debug)
+EXERCISE = Exercise(
+    "Membership changes",
+    seam="three methods of the core",
+    minutes=90,
+    check=CHECK,
+    claims=CHECK.claims,
+    debug=CHECK.debug,
+)

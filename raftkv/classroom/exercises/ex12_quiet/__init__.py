@@ -60,4 +60,11 @@ CHECK = CoreRules(
     seeds=80,
 )
 
-EXERCISE = Exercise(check=CHECK, claims=CHECK.claims, debug=CHECK.debug)
+EXERCISE = Exercise(
+    "PreVote, CheckQuorum and transfer",
+    seam="three methods of the core",
+    minutes=60,
+    check=CHECK,
+    claims=CHECK.claims,
+    debug=CHECK.debug,
+)

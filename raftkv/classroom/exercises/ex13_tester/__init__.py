@@ -62,5 +62,11 @@ def _withheld() -> dict[str, list[str]]:
 
 
 EXERCISE = Exercise(
-    check=check, claims=(NO_FALSE_ALARM, READABLE, *DETECTS.values()), examine=examine, withheld=_withheld()
+    "Invariants and scenarios",
+    seam="invariants and test scenarios",
+    minutes=120,
+    check=check,
+    claims=(NO_FALSE_ALARM, READABLE, *DETECTS.values()),
+    examine=examine,
+    withheld=_withheld(),
 )

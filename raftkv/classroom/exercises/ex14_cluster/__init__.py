@@ -37,6 +37,9 @@ def check(core: WholeCore, answer: Answer, effort: Effort) -> Card | None:
 TWISTS = (weighted_votes, witness, terms_in_turn, backup_fields)
 
 EXERCISE = Exercise(
+    "A complete Raft core",
+    seam="all of Figure 2",
+    minutes=480,
     check=partial(check, CHECK),
     claims=(*CHECK.claims, LINEARIZABLE, *(twist.claim for twist in TWISTS)),
     debug=CHECK.debug,
@@ -44,6 +47,7 @@ EXERCISE = Exercise(
 EXERCISE = EXERCISE._replace(
     twists={
         twist.claim.name: EXERCISE._replace(
+            title=f"{EXERCISE.title} ({twist.claim.name})",
             check=partial(check, twist),
             debug=twist.debug,
             changes=twist.own,
