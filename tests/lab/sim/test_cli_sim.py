@@ -307,7 +307,7 @@ def test_invalid_scenario_file_is_reported_with_its_line(
     assert "a.txt: line 3: 'at noon crash n1 all'" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("text", ["0", "-1", "many", ""])
+@pytest.mark.parametrize("text", ["0", "-1", "many", " "])
 def test_invalid_job_count_is_rejected(capsys: pytest.CaptureFixture[str], text: str) -> None:
     with pytest.raises(SystemExit) as ended:
         main(["sim", "run", "--jobs", text])
