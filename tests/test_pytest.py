@@ -14,8 +14,12 @@ from tests.libraries import OF_DEV
 pytestmark = pytest.mark.slow
 
 WITHOUT_LIBRARIES = f"""
-import sys, pytest
-sys.modules.update(dict.fromkeys({sorted(OF_DEV)}))
+import sys
+from importlib.machinery import PathFinder
+find = PathFinder.find_spec
+hidden = {sorted(OF_DEV)}
+PathFinder.find_spec = classmethod(lambda _, name, *more: None if name in hidden else find(name, *more))
+import pytest
 sys.exit(pytest.main(["-p", "no:xdist", *sys.argv[1:]]))
 """
 

@@ -74,7 +74,7 @@ def test_an_empty_variable_chooses_no_local_cluster(tmp_path, line):
     assert "is empty" not in Here(tmp_path)(*line.split(), "--data", "x", RAFTKV_DATA="").stderr
 
 
-@pytest.mark.parametrize("text", ["", "\n", "# nothing\n\n\n"])
+@pytest.mark.parametrize("text", ["", "\n", "# nothing\n\n"])
 def test_a_txn_without_input_is_refused(tmp_path, json_member, text):
     member = json_member({"succeeded": True})
     done = Here(tmp_path)("txn", "--endpoints", member.url, stdin=text)

@@ -412,6 +412,7 @@ def test_shell_on_a_terminal_has_completion_and_history(single: Command, name: s
         assert process.wait(SECONDS) == Exit.OK
     os.close(master)
     typed = (tmp_path / "raftkv" / "history").read_text(encoding="utf-8")
+    typed = typed.removeprefix("_HiStOrY_V2_").replace(r"\040", " ")  # the format of libedit
     assert typed.strip() == f"get {name}long-key --print-value-only"
 
 

@@ -29,7 +29,7 @@ def rewrite(directory):
 def _is_lazy(node, lazy_modules):
     if isinstance(node, ast.ImportFrom):
         return node.is_lazy or node.module in lazy_modules
-    return isinstance(node, ast.Import) and (node.is_lazy or node.names[0].name in lazy_modules)
+    return isinstance(node, ast.Import) and node.is_lazy
 
 
 def _statements(node):

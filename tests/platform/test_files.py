@@ -85,7 +85,7 @@ def test_a_joined_command_line_splits_into_its_words():
 def test_temporary_file_is_deleted_if_its_creation_is_interrupted(tmp_path, monkeypatch):
     create = files.open_file
 
-    def interrupted(path, flags):
+    def interrupted(path, flags, mode):
         os.close(create(path, flags))
         raise KeyboardInterrupt  # Python handles a signal once the system call has returned
 

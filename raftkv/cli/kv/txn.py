@@ -5,6 +5,7 @@ import os
 import re
 import sys
 from collections.abc import Callable, Iterator
+from itertools import count
 from typing import Any
 
 from raftkv.cli.args import LineParser
@@ -46,8 +47,6 @@ def run(arguments: argparse.Namespace) -> int:
                 f"stdin, line {own_input.lines.number}: a txn has three parts, and every empty line ends "
                 f"one, so this would be a fourth; remove the extra empty lines"
             )
-    if not any(body.values()):
-        raise ConfigError("stdin has no compare and no request, and a txn needs at least one")
     operations = [*body["success"], *body["failure"]]
     only_reads = all("request_range" in operation for operation in operations)
     serializable = only_reads and all(one["request_range"]["serializable"] for one in operations)
@@ -58,7 +57,8 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _read_body(*, interactive: bool) -> dict[str, Any]:
-    lines = enumerate((line.strip() for line in sys.stdin), 1)
+    numbers = count(1)
+    lines = ((next(numbers), line.strip()) for line in sys.stdin)
     parser = _operations()
     body: dict[str, Any] = {}
     for name, prompt, read in (
@@ -69,6 +69,9 @@ def _read_body(*, interactive: bool) -> dict[str, Any]:
         if interactive:
             print(prompt, flush=True)
         body[name] = [_read(read, number, line) for number, line in _part(lines)]
+    # As in etcdctl, three empty lines are a txn that does nothing. Less input than that is a mistake.
+    if not any(body.values()) and next(numbers) <= len(body):
+        raise ConfigError("stdin ended before any compare or request; pipe the txn into the command")
     return body
 
 

@@ -110,7 +110,7 @@ def test_a_flag_and_its_variable_together_are_refused(command: Command) -> None:
             "use periodic or revision",
         ),
         (["--auto-compaction-retention", "soon"], "use hours"),
-        (["--name", ""], "--name is empty"),
+        (["--name", ""], "--name: the value is empty"),
         (["--no-such-flag", "1"], "unrecognized arguments"),
         (["--log", "debug"], "unrecognized arguments"),
     ],

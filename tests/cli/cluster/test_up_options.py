@@ -86,6 +86,7 @@ def test_snapshot_restore_names_a_next_step_that_works(here, backups):
         ("snapshot", "restore", str(backups / "etcd"), "--skip-hash-check", "--data-dir", "unchecked"),
     ):
         assert "raftkv clean" not in here(*words).stderr  # the restore would fail after that
+    Path(inside).unlink()  # `clean` would leave it, and a new cluster needs an empty directory
     follow(here, here("snapshot", "restore", str(backups / "etcd")).stderr, "with the backup")
     assert must(here, "get", "k") == "k\nsaved\n"
 

@@ -269,7 +269,7 @@ Also an open watch, which etcd continues after its user is deleted.
 
 def signed(step: Call, **claims: Any) -> Call:
     """Return the call with a JWT that has these claims."""
-    token = jwt.encode({"username": "ann", "exp": 1 << 32, **claims}, SECRET, "HS256")
+    token = jwt.encode({"username": "ann", "exp": 1 << 32, **claims}, jwt.Key.load(SECRET, "HS256"))
     return step._replace(headers=(("Authorization", token),))
 
 

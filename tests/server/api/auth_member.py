@@ -74,7 +74,7 @@ class Member:
         if isinstance(self.node.tokens, JwtTokens):
             ends = NOW - 1 if expired else NOW + 1
             claims = {"username": user, "revision": auth.revision, "exp": ends}
-            return jwt.encode(claims, SECRET, METHOD)
+            return jwt.encode(claims, jwt.Key.load(SECRET, METHOD))
         token = f"{user}{expired}.{1 << 40}"
         auth.add_token(token, user)
         self.node.tokens.tick()
@@ -86,7 +86,7 @@ class Member:
         """Return a token that no member has issued."""
         if isinstance(self.node.tokens, JwtTokens):
             claims = {"username": "root", "revision": self.node.machine.auth.revision, "exp": NOW + 1}
-            return jwt.encode(claims, SECRET[::-1], METHOD)
+            return jwt.encode(claims, jwt.Key.load(SECRET[::-1], METHOD))
         return "x.1"
 
 

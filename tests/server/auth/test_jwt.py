@@ -95,9 +95,9 @@ GOOD = {"username": "root", "revision": 7, "exp": NOW + 1}
 def test_invalid_claims_are_rejected(keys: Path, claims: dict[str, Any]) -> None:
     secret = (keys / "secret").read_bytes()
     provider = tokens(f"jwt,sign-method=HS256,priv-key={keys / 'secret'}")
-    assert provider.principal_of(jwt.encode(GOOD, secret, "HS256"), 7) == Principal("root", 7)
+    assert provider.principal_of(jwt.encode(GOOD, jwt.Key.load(secret, "HS256")), 7) == Principal("root", 7)
     with pytest.raises(InvalidAuthToken):
-        provider.principal_of(jwt.encode(claims, secret, "HS256"), 7)
+        provider.principal_of(jwt.encode(claims, jwt.Key.load(secret, "HS256")), 7)
 
 
 def test_long_tokens_are_accepted_but_not_cached(keys: Path) -> None:
@@ -105,7 +105,9 @@ def test_long_tokens_are_accepted_but_not_cached(keys: Path) -> None:
     provider = tokens(f"jwt,sign-method=HS256,priv-key={keys / 'secret'}")
     secret = (keys / "secret").read_bytes()
     for claims in (GOOD, GOOD | {"more": "x" * 40_000}):
-        assert provider.principal_of(jwt.encode(claims, secret, "HS256"), 7) == Principal("root", 7)
+        assert provider.principal_of(jwt.encode(claims, jwt.Key.load(secret, "HS256")), 7) == Principal(
+            "root", 7
+        )
     assert len(provider._cache) == 1
 
 
@@ -115,10 +117,10 @@ def test_tokens_with_another_method_or_key_are_rejected(keys: Path) -> None:
     brackets = jwt.utils.base64url_encode(b"[" * 40_000).decode()
     for token in (
         jwt.encode(GOOD, None, "none"),  # type: ignore[arg-type]
-        jwt.encode(GOOD, b"s" * 64, "HS256"),
-        jwt.encode(GOOD, pss, "PS256"),
-        jwt.encode(GOOD, MAKERS["rsa"](), "RS256"),
-        jwt.encode(GOOD, pss, "RS256")[:-4] + "AAAA",
+        jwt.encode(GOOD, jwt.Key.load(b"s" * 64, "HS256")),
+        jwt.encode(GOOD, jwt.Key.load(pss, "PS256")),
+        jwt.encode(GOOD, jwt.Key.load(MAKERS["rsa"](), "RS256")),
+        jwt.encode(GOOD, jwt.Key.load(pss, "RS256"))[:-4] + "AAAA",
         f"{brackets}.{brackets}.AAAA",
         "x.1",
         "é.é.é",
