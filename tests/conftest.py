@@ -82,6 +82,7 @@ def pytest_configure(config):
         for category in DEPRECATIONS:
             config.addinivalue_line("filterwarnings", f"default::{category}")
     config.addinivalue_line("filterwarnings", f"ignore:{FORK_WITH_THREADS}:DeprecationWarning")
+    config.addinivalue_line("filterwarnings", "ignore:type promql_parser:DeprecationWarning")  # on import
     examples.load_profile(long=config.getoption("--long"))
     programs.are_allowed = levels.level_of(config) in (Level.ALL, Level.LONG)
     # A background job ignores SIGINT, and would pass that on to the processes that tests start.

@@ -1,4 +1,4 @@
-"""What a list shows of an exercise. Importing all exercises would take most of the time of ``learn list``."""
+"""An exercise's title, task and duration, without the import that would dominate ``learn list``."""
 
 import ast
 from typing import NamedTuple

@@ -36,7 +36,7 @@ NOT_FINAL = "The total is not final, because an exercise could not be graded. Te
 
 
 def explained(grade: Grade) -> str:
-    """Return what a student is told about an exercise besides the points, or "" if it simply passed."""
+    """Return the feedback on an exercise besides the points, or "" if it simply passed."""
     return "\n".join(filter(None, (*_from_teacher(grade), _from_check(grade))))
 
 

@@ -114,7 +114,7 @@ class Grade(NamedTuple):
 
     @property
     def obstacle(self) -> str:
-        """What kept the check of the answer from reaching a verdict, or ""."""
+        """The reason why the check of the answer reached no verdict, or ""."""
         return self.stopped or self.import_error
 
     @property

@@ -21,7 +21,7 @@ PYODIDE_FILES = (
 )
 
 DECODER_LIBRARIES = ("beautifulsoup4", "soupsieve", "typing_extensions")
-"""What ``raftkv.text.files.decode`` needs. The page fetches them only for an upload."""
+"""The libraries of ``raftkv.text.files.decode``. The page fetches them only for an upload."""
 
 NOT_IN_THE_BROWSER = (
     *("cli/", "classroom/site/page/", "classroom/site/chapters/", "lab/chaos/", "testing/"),

@@ -1,4 +1,4 @@
-"""What every call passes before its service method: the gate, the caller's login, and the checks.
+"""The steps that every call passes before its service method: the gate, the caller's login, and the checks.
 
 Nothing here depends on a transport or on a third-party library.
 """

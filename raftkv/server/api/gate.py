@@ -3,7 +3,7 @@
 Every call of the API, and every endpoint under ``/raftkv/v1/``, is behind the gate unless it is listed here.
 ``node/catch_up.py`` explains why the member's state cannot be trusted until then.
 
-For a backup the gate never stays open. Each one waits until the member has caught up anew, so that it has
+For a backup the gate never stays open. Each one waits until the member has caught up again, so that it has
 every write that was acknowledged before it began.
 """
 

@@ -230,12 +230,12 @@ class CallErrorCheck(StepCheck):
         if stream in self._early:
             if self._start.began_outside or call.metadata.needs_leader:
                 return ""
-        elif not isinstance(call.request, SnapshotRequest):  # for a backup, it has to catch up anew
+        elif not isinstance(call.request, SnapshotRequest):  # for a backup, it has to catch up again
             return "it had caught up"
-        patience = config.request_timeout
+        timeout = config.request_timeout
         if isinstance(call.request, LeaseKeepAliveRequest):
-            patience = KEEPALIVE_TIMEOUTS * config.election_timeout / 1000
-        has_waited = self.probe.local_time() - call.clock_before + ROUNDING_SECONDS >= patience
+            timeout = KEEPALIVE_TIMEOUTS * config.election_timeout / 1000
+        has_waited = self.probe.local_time() - call.clock_before + ROUNDING_SECONDS >= timeout
         is_leaderless = self._long_leaderless_at >= call.clock_before
         return "" if has_waited or is_leaderless else "it had not waited in vain to catch up"
 
