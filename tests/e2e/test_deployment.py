@@ -98,8 +98,13 @@ def test_documented_cluster_runs_exports_metrics_and_restores_from_backup(tmp_pa
             wait_healthy(host.place)  # it has applied the put
             check_monitored_metrics_exist(host.place)
         first.process.kill()
+        saved = back_up(hosts)
+        backup = saved.move_into(tmp_path)  # off the host, as the manual advises
         second.process.kill()
-        backup = back_up(hosts)
+        second.process.wait()
+        with pytest.raises(AssertionError, match="no majority confirms"):
+            run(command_of("raftkv-backup.service", hosts, SIZE))
+        assert list(saved.parent.iterdir()) == []
     for number, host in enumerate((first, second, third), 1):
         shutil.rmtree(host.place.folder)
         restore(hosts, number, backup)
