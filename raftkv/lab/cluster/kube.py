@@ -32,6 +32,7 @@ from raftkv.lab.cluster.errors import (
     command_hint,
 )
 from raftkv.lab.cluster.layout import API_SERVER, CERTIFICATE_DAYS, HOST, RENEW_WITHIN_DAYS, Layout
+from raftkv.lab.cluster.removal import remove_if_empty
 from raftkv.platform import files
 from raftkv.platform.processes import ProcessTree, start, wait_until
 lazy from raftkv.lab.cluster import certs, launcher
@@ -74,6 +75,18 @@ class Settings(NamedTuple):
         return f"https://{HOST}:{self.port}"
 
 
+def _kubeconfig(url: str, authority: str, token: str) -> dict[str, object]:
+    """Return a kubeconfig that refers to no other file."""
+    return {
+        "apiVersion": "v1",
+        "kind": "Config",
+        "clusters": [{"name": "raftkv", "cluster": {"server": url, "certificate-authority-data": authority}}],
+        "users": [{"name": "raftkv-admin", "user": {"token": token}}],
+        "contexts": [{"name": "raftkv", "context": {"cluster": "raftkv", "user": "raftkv-admin"}}],
+        "current-context": "raftkv",
+    }
+
+
 class ApiServer:
     """The API server of the cluster in ``root``. Hold the cluster's lock to start, stop or remove it."""
 
@@ -81,6 +94,7 @@ class ApiServer:
         self.directory = root / API_SERVER
         self.kubeconfig = self.directory / "kubeconfig"
         self.log = self.directory / "log"
+        self._previous_log = self.directory / "log.1"
         self._certs = self.directory / "certs"
         self._settings = self.directory / "settings.json"
         self._process_file = self.directory / "process.json"
@@ -125,7 +139,13 @@ class ApiServer:
                 f"port {port} ({API_SERVER}) is used by {owner(port)}\n"
                 f"stop that process, or choose another port with --secure-port"
             )
-        return Settings(port, last.token, tuple(flags))
+        settings = Settings(port, last.token, tuple(flags))
+        if self._kubeconfig_is_changed() and not self._kubeconfig_works_with(settings):
+            raise NotOurs(
+                f"{self.kubeconfig} has been changed, and lacks the address or the credentials of this "
+                "start; move it away to get a new one"
+            )
+        return settings
 
     def start(self, layout: Layout, settings: Settings) -> None:
         """Write the API server's files and start it, without waiting for it."""
@@ -143,7 +163,7 @@ class ApiServer:
         files.write_atomically(self._tokens, f"{settings.token},admin,admin,system:masters\n".encode())
         self.write_kubeconfig(settings)
         if self.log.exists():
-            self.log.replace(self.log.with_name("log.1"))  # an error must not quote an earlier run
+            self.log.replace(self._previous_log)  # an error must not quote an earlier run
         command = [_program(), *self._flags(layout, settings)]
         with uninterrupted():
             process = start(command, self.log, os.environ)
@@ -201,23 +221,43 @@ class ApiServer:
         return True
 
     def remove(self) -> None:
-        """Delete the stopped API server's directory, if raftkv created it."""
-        if self._is_ours():
-            shutil.rmtree(self.directory)
+        """Delete the stopped API server's files, if raftkv created them. A user's own files stay."""
+        if not self._is_ours():
+            return
+        if self._certs.is_dir() and not self._certs.is_symlink():
+            certs.remove(self._certs)
+            remove_if_empty(self._certs)
+        if not self._kubeconfig_is_changed():
+            self.kubeconfig.unlink(missing_ok=True)
+        for file in (self._tokens, self.log, self._previous_log, self._process_file, self._settings):
+            file.unlink(missing_ok=True)
+        remove_if_empty(self.directory)
 
     def write_kubeconfig(self, settings: Settings) -> None:
-        """Write a kubeconfig that refers to no other file. It is JSON, which is valid YAML."""
-        authority = base64.b64encode((self._certs / "ca.pem").read_bytes()).decode("ascii")
-        cluster = {"server": settings.url, "certificate-authority-data": authority}
-        config = {
-            "apiVersion": "v1",
-            "kind": "Config",
-            "clusters": [{"name": "raftkv", "cluster": cluster}],
-            "users": [{"name": "raftkv-admin", "user": {"token": settings.token}}],
-            "contexts": [{"name": "raftkv", "context": {"cluster": "raftkv", "user": "raftkv-admin"}}],
-            "current-context": "raftkv",
-        }
-        files.write_atomically(self.kubeconfig, json.dumps(config, indent=2).encode() + b"\n")
+        """Write the kubeconfig, unless a user has changed it. It is JSON, which is valid YAML."""
+        if not self._kubeconfig_is_changed():
+            authority = base64.b64encode((self._certs / "ca.pem").read_bytes()).decode("ascii")
+            config = _kubeconfig(settings.url, authority, settings.token)
+            files.write_atomically(self.kubeconfig, json.dumps(config, indent=2).encode() + b"\n")
+
+    def _kubeconfig_is_changed(self) -> bool:
+        """Return whether the kubeconfig has more than ``_kubeconfig`` gives, as after ``kubectl config``."""
+        try:
+            config = json.loads(self.kubeconfig.read_bytes())
+            cluster, token = config["clusters"][0]["cluster"], config["users"][0]["user"]["token"]
+            return bool(
+                config != _kubeconfig(cluster["server"], cluster["certificate-authority-data"], token)
+            )
+        except FileNotFoundError:
+            return False
+        except ValueError, LookupError, TypeError:
+            return True
+
+    def _kubeconfig_works_with(self, settings: Settings) -> bool:
+        """Return whether the kubeconfig has this address and token, and the CA will stay the same."""
+        content = self.kubeconfig.read_bytes()
+        has_settings = settings.url.encode() in content and settings.token.encode() in content
+        return has_settings and (self._certs / "ca.pem").exists()
 
     def _is_ours(self) -> bool:
         return not self.directory.is_symlink() and self._settings.is_file()

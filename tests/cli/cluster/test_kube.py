@@ -170,3 +170,25 @@ def test_directory_of_the_user_is_not_touched(command):
     done = command(*command.up)
     assert (done.returncode, "raftkv did not create" in done.stderr) == (Exit.USAGE, True)
     assert command.json("clean", "--yes")["left"] == [str(mine)]
+
+
+def test_a_changed_kubeconfig_and_the_users_files_stay(command):
+    command.json(*command.up)
+    first, second = str(command.port), str(*free_ports(1))
+    command.json("kube", "down")
+    command.json("kube", "up", "--secure-port", second)  # an unchanged kubeconfig is replaced
+    kubeconfig = command.root / "kube-apiserver" / "kubeconfig"
+    assert f":{second}" in kubeconfig.read_text()
+    changed = kubeconfig.read_text().replace(
+        '"cluster": "raftkv"', '"namespace": "mine", "cluster": "raftkv"'
+    )
+    own = [kubeconfig, kubeconfig.with_name("pod.yaml"), kubeconfig.with_name("certs") / "notes.txt"]
+    for path in own:
+        path.write_text(changed)
+    command.json("kube", "down")
+    assert "has been changed" in command("kube", "up", "--secure-port", first).stderr
+    command.json("kube", "up")
+    command.json("down")
+    assert command.json("clean", "--yes")["left"] == [str(kubeconfig.parent)]
+    assert {path for path in kubeconfig.parent.rglob("*") if path.is_file()} == set(own)
+    assert [path.read_text() for path in own] == [changed] * 3
