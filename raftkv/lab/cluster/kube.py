@@ -32,11 +32,11 @@ from raftkv.lab.cluster.errors import (
     command_hint,
 )
 from raftkv.lab.cluster.layout import API_SERVER, CERTIFICATE_DAYS, HOST, RENEW_WITHIN_DAYS, Layout
-from raftkv.lab.cluster.removal import remove_if_empty
 from raftkv.platform import files
 from raftkv.platform.processes import ProcessTree, start, wait_until
 lazy from raftkv.lab.cluster import certs, launcher
 lazy from raftkv.lab.cluster.ports import is_free, owner
+lazy from raftkv.lab.cluster.removal import remove_if_empty
 lazy from raftkv.platform.signals import uninterrupted
 
 DEFAULT_PORT = 6443
