@@ -67,9 +67,11 @@ function diagramLayout(trace) {
   const laneHeight = lanes.length > 5 ? 46 : 60;
   const bars = faultBars(trace);
   const faultRows = Math.min(MAX_FAULT_ROWS, Math.max(0, ...bars.map((bar) => bar.row + 1)));
-  const clients = [...new Set(trace.operations.map((one) => one.client))].sort((a, b) =>
-    a.localeCompare(b, "en", { numeric: true }),
-  );
+  const names = trace.operations.map((one) => one.client);
+  const sorted = [...new Set(names)].sort((a, b) => a.localeCompare(b, "en", { numeric: true }));
+  // The client with the wrong answer comes first, where it is in view however many there are.
+  const blamed = trace.operations.filter((one) => one.wrong).map((one) => one.client);
+  const clients = [...new Set([...blamed, ...sorted])];
   const faultsTop = AXIS + lanes.length * laneHeight + 4;
   const clientsTop = faultsTop + faultRows * ROW + (faultRows ? 6 : 0);
   const height = clientsTop + clients.length * ROW + 6;

@@ -13,7 +13,7 @@ function arrowHead(x1, y1, x2, y2) {
 }
 
 function requestText(one) {
-  const outcome = one.outcome === "ok" ? one.answer : one.outcome || "in flight";
+  const outcome = one.answer || one.outcome || "in flight";
   return `${one.text} \u2192 ${outcome}`;
 }
 

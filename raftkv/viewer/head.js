@@ -33,6 +33,12 @@ function writeHead(trace) {
     failure.expected ? make("p", "", `Expected: ${failure.expected}`) : "",
     make("p", "", `Got: ${clipped(failure.detail, MAX_DETAIL_CHARS)}`),
   );
+  const wrong = trace.operations.find((one) => one.wrong);
+  if (wrong) {
+    const asked = `${wrong.client} asked ${trace.lanes[wrong.lane]} at ${seconds(wrong.begin)}: ${wrong.text}`;
+    at("verdict").append(make("p", "", `The request: ${clipped(asked, MAX_DETAIL_CHARS)}`));
+    if (wrong.answer) at("verdict").append(make("p", "", `Its answer: ${wrong.answer}`));
+  }
   if (failure.place) {
     at("verdict").append(
       make("p", "", `Look at ${failure.place} `, failure.code ? make("code", "", failure.code) : ""),

@@ -95,12 +95,14 @@ function writeClients(trace, clients, t) {
   const rows = [];
   for (const client of clients) {
     const begun = trace.operations.filter((one) => one.client === client && one.begin <= t);
-    // The client's next request may begin at the very time of a wrong answer.
-    const one = begun.find((request) => request.wrong && request.end === t) ?? begun.at(-1);
+    // At the failure, show the request that it is about. The client may have gone on, or not have the answer yet.
+    const blamed = trace.failure && trace.steps[trace.failure.step].t === t && begun.find((one) => one.wrong);
+    const one = blamed || begun.at(-1);
     if (!one) continue;
     const ended = one.end !== null && one.end <= t;
     let outcome = ended ? one.outcome : "pending";
-    if (ended && one.wrong) outcome = "wrong";
+    const isAnswered = ended || blamed;
+    if (isAnswered && one.wrong && one.answer) outcome = "wrong";
     rows.push(
       make(
         "tr",
@@ -109,7 +111,7 @@ function writeClients(trace, clients, t) {
         make("td", "", `via ${trace.lanes[one.lane]}`),
         make("td", "", one.text),
         make("td", `outcome-${outcome}`, outcome),
-        make("td", "", ended ? one.answer : ""),
+        make("td", "", isAnswered ? one.answer : ""),
         make("td", "", `since ${seconds(ended ? one.end : one.begin)}`),
       ),
     );

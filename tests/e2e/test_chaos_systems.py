@@ -218,7 +218,7 @@ async def test_an_external_system_is_left_alone(cluster: Cluster, tmp_path: Path
             while sorted(one.role for one in await external.poll()) != roles:
                 await asyncio.sleep(0.05)
         async with Client([external.client_url("e1")], timeout=SECONDS) as client:
-            assert (await client.put("key", "value")).revision == 2
+            assert (await client.put("key", "value")).revision == external.first_revision + 2
         assert {kind.group for kind in kinds_for("all", external)} == {"client-links"}
     finally:
         await external.teardown()

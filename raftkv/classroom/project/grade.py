@@ -23,6 +23,7 @@ from raftkv.lab.chaos.errors import ChaosError, ChaosViolation
 from raftkv.lab.chaos.options import TIMEOUT_SECONDS, RunOptions
 from raftkv.lab.chaos.record import Record, RunVerdict
 from raftkv.lab.chaos.report.report import JUNIT, PAGE
+from raftkv.lab.chaos.report.wording import refused_lines, story_lines
 from raftkv.lab.chaos.systems.maelstrom.clients import NodeClients
 from raftkv.lab.chaos.systems.maelstrom.history import LIN_KV
 from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
@@ -220,7 +221,8 @@ class Grader:
             record.reasons = [one.reason for one in verdicts if one.validity is Validity.UNKNOWN]
             record.verdict = verdict_of(record.findings, record.error, record.reasons)
 
-        trial = Trial(clients, record.faults, seed, observer)
+        trial = Trial(clients, seed, observer)
+        record.faults = trial.faults.records
         await record_run(_play(stage, trial, self._program.lateness), clients, record, out, decide)
         result = _judged(result._replace(report=str(out / PAGE)), record)
         if observer and (error := observer.broken):
@@ -247,6 +249,7 @@ async def _play(stage: ClusterStage, trial: Trial, lateness: Lateness) -> None:
         raise _unless_late(error, lateness.stalled_share(trial.network.timeout)) from None
     finally:
         trial.network.tap = None
+        trial.faults.close()
     if observer and observer.broken:
         raise ChaosViolation(SAFETY, _explain(observer.broken, observer))
 
@@ -276,7 +279,9 @@ def _judged(result: Result, record: Record) -> Result:
     if record.verdict is not RunVerdict.FAILED:
         return result._replace(status="error", observed=record.error or "; ".join(record.reasons))
     finding = next(one for one in record.findings if one.verdict.validity is Validity.INVALID)
-    model, verdict = finding.model, finding.verdict
-    details = [f"{one.name}: {one.text}" for one in verdict.anomalies if one.text != verdict.reason]
-    check = SAFETY if model == CasRegister.name else model
-    return result._replace(status="failed", check=check, observed="\n".join([verdict.reason, *details]))
+    model, verdict, story = finding.model, finding.verdict, story_lines(record)
+    if model != CasRegister.name:
+        return result._replace(status="failed", check=model, observed="\n".join([verdict.reason, *story]))
+    of_key = f" for key {verdict.refused[0].key}" if verdict.refused else ""
+    lines = [f"the replies{of_key} are not linearizable", *(story or refused_lines(finding))]
+    return result._replace(status="failed", check=SAFETY, observed="\n".join(lines))

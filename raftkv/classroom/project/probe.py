@@ -125,7 +125,7 @@ async def _watch(program: Program, writes: Sequence[Body], out: Path) -> tuple[l
     network = MessageNetwork(
         program.command, 3, out, program.watchdog, seed=program.seed, timeout=program.timeout
     )
-    trial = Trial(NodeClients(network, "lin-kv", program.seed), [], program.seed)
+    trial = Trial(NodeClients(network, "lin-kv", program.seed), program.seed)
     seen: list[Sent] = []
 
     def tap(sender: str, message: Message) -> bool:

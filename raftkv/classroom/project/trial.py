@@ -3,13 +3,18 @@
 import asyncio
 from collections import Counter, deque
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
+from functools import partial
 from itertools import count, cycle, permutations
 from random import Random
+from typing import NamedTuple
 
 from raftkv.errors import RaftKvError
-from raftkv.lab.chaos.interface import FaultRecord
+from raftkv.lab.chaos.fault_log import FaultLog
+from raftkv.lab.chaos.interface import BETWEEN_SIDES, Effect, Undo
+from raftkv.lab.chaos.nemesis.message_sequence import deliver_again
 from raftkv.lab.chaos.proxy.link import Impairment, LinkId
+from raftkv.lab.chaos.report.story import UNRELIABLE
 from raftkv.lab.chaos.systems.maelstrom.clients import PAUSE_SECONDS, NodeClients
 from raftkv.lab.chaos.systems.maelstrom.history import NodeCall
 from raftkv.lab.chaos.systems.maelstrom.network import RECENT_MESSAGES
@@ -33,15 +38,21 @@ class NotLinearizable(RaftKvError):
     """The history is already invalid, so the rest of the stage is pointless."""
 
 
+class _Cut(NamedTuple):
+    """The links that a partition cuts, the nodes on its first side, and its description."""
+
+    links: Sequence[LinkId] = ()
+    targets: Sequence[str] = ()
+    detail: str = ""
+
+
 class Trial:
     """One stage's run against a cluster. ``observer`` is None unless the nodes use the documented messages.
 
     ``situation`` describes the present faults, for messages. ``sent`` counts the messages on each link.
     """
 
-    def __init__(
-        self, clients: NodeClients, faults: list[FaultRecord], seed: int, observer: Observer | None = None
-    ) -> None:
+    def __init__(self, clients: NodeClients, seed: int, observer: Observer | None = None) -> None:
         self.clients = clients
         self.network = clients.network
         self.nodes = clients.network.nodes
@@ -49,7 +60,9 @@ class Trial:
         self.situation = "without any fault"  # the present faults in words, for error messages
         self.random = Random(f"{seed}:stage")
         self.sent = Counter[LinkId]()  # the number of messages, by sender and receiver
-        self._faults = faults
+        self.faults = FaultLog(self.network)
+        self._cut = _Cut()
+        self._end_cut: Callable[[], None] = lambda: None
         self._keys = count(FIRST_KEY)
         self._recent = deque[str](maxlen=RECENT_MESSAGES)  # the senders of the last messages
         self.network.tap = self._tap
@@ -166,15 +179,24 @@ class Trial:
     # ---------------------------------------------------------------- faults
 
     @contextmanager
-    def _fault(self, kind: str, group: str, targets: Sequence[str], detail: str) -> Iterator[None]:
-        """Record a fault that lasts as long as the block, and describe it in ``situation``."""
-        begun = self.network.clock()
+    def _during(self, kind: str, detail: str) -> Iterator[None]:
+        """Describe a fault that lasts as long as the block in ``situation``.
+
+        If the block fails, the stage is over, and its faults are not undone.
+        """
         self.situation = f"during the fault {kind} ({detail})"
-        try:
+        yield
+        self.situation = f"after the end of the fault {kind} ({detail})"
+
+    @contextmanager
+    def _fault(
+        self, kind: str, group: str, targets: Sequence[str], detail: str, undo: Undo
+    ) -> Iterator[None]:
+        """Record a fault that has just begun, and undo it after the block."""
+        entry = self.faults.begin(kind, group, targets, detail)
+        with self._during(kind, detail):
             yield
-            self.situation = f"after the end of the fault {kind} ({detail})"
-        finally:
-            self._faults.append(FaultRecord(kind, group, tuple(targets), detail, begun, self.network.clock()))
+        self.faults.end(entry, undo)
 
     @contextmanager
     def split(self, *sides: Sequence[str], keeping: Iterable[LinkId] = ()) -> Iterator[None]:
@@ -184,35 +206,44 @@ class Trial:
             sides = (*sides, rest)
         kept = sorted(keeping)
         inside = {link for side in sides for link in permutations(side, 2)}
-        before = self.network.cut
-        self.network.cut = frozenset(permutations(self.nodes, 2)) - inside - set(kept)
-        detail = " | ".join(", ".join(side) for side in sides)
+        links = [link for link in permutations(self.nodes, 2) if link not in inside and link not in kept]
+        detail = BETWEEN_SIDES.join(", ".join(side) for side in sides)
         detail += "".join(f"; {src} reaches {dest}" for src, dest in kept)
-        with self._fault("partition", "partition", sides[0], detail):
+        before = self._cut
+        self._replace_cut(_Cut(links, sides[0], detail))
+        with self._during("partition", detail):
             yield
-        self.network.cut = before
+        self._replace_cut(before)
 
-    @contextmanager
-    def paused(self, name: str) -> Iterator[None]:
+    def _replace_cut(self, cut: _Cut) -> None:
+        """Begin a cut, which may have no links, and then end the previous one."""
+        self._cut, end_previous, self._end_cut = cut, self._end_cut, lambda: None
+        if cut.links:
+            entry = self.faults.begin("partition", "partition", cut.targets, cut.detail)
+            self._end_cut = partial(self.faults.end, entry, self.network.block(cut.links))
+        end_previous()
+
+    def paused(self, name: str) -> AbstractContextManager[None]:
         """Stop a node's process during the block."""
         self.network.pause([name], paused=True)
-        with self._fault("pause", "pause", [name], f"{name} paused"):
-            yield
-        self.network.pause([name], paused=False)
+        begun = self.network.clock()
 
-    @contextmanager
-    def unreliable(self, conditions: Impairment) -> Iterator[None]:
+        def resume() -> Sequence[Effect]:
+            self.network.pause([name], paused=False)
+            return [Effect("seconds stopped", self.network.clock() - begun)]
+
+        return self._fault("pause", "pause", [name], f"{name} paused", resume)
+
+    def unreliable(self, conditions: Impairment) -> AbstractContextManager[None]:
         """Lose, delay, duplicate and reorder messages during the block."""
-        self.network.conditions = conditions
-        detail = "loss, delay, duplicates and reordering"
-        with self._fault("unreliable-network", "links", targets=(), detail=detail):
-            yield
-        self.network.conditions = Impairment()
+        undo = self.network.degrade(list(permutations(self.nodes, 2)), conditions)
+        return self._fault(UNRELIABLE, "links", self.nodes, "loss, delay, duplicates and reordering", undo)
 
     @asynccontextmanager
     async def killed(self, *names: str) -> AsyncIterator[None]:
         """Kill nodes, and start them again after the block."""
-        with self._fault("crash", "kill", names, f"{', '.join(names)} killed"):
+        effects = [Effect("processes killed", len(names))]
+        with self._fault("crash", "kill", names, f"{', '.join(names)} killed", lambda: effects):
             await self.network.kill(names)
             if self.observer:
                 for name in names:
@@ -227,4 +258,4 @@ class Trial:
 
     def deliver(self, copies: Iterable[tuple[str, Message]]) -> None:
         """Deliver copies of earlier messages now, also over links that are cut."""
-        self.network.duplicate(copies)
+        deliver_again(self.network, self.faults, list(copies))

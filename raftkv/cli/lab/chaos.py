@@ -354,6 +354,9 @@ def verdict_lines(record: Record, directory: Path) -> Iterator[str]:
 
 
 def _finding_lines(finding: Finding, record: Record) -> Iterator[str]:
+    """Yield a failed check and its evidence, except for what the story has told."""
     reason = finding.verdict.reason[: wording.MAX_FINDING_CHARS]
     yield f"  {wording.check_title(finding.model)}: invalid: {reason}"
-    yield from (f"    {line}" for line in wording.evidence_lines(finding, record))
+    symptom = record.symptom if wording.story_lines(record) else None
+    is_told = symptom is not None and symptom.model == finding.model
+    yield from (f"    {line}" for line in wording.evidence_lines(finding, record, is_told=is_told))

@@ -153,6 +153,7 @@ class Facts(TypedDict, total=False):
     unnoticed_rule: BrokenRule  # broken in a run that did not fail
     messages: dict[str, float]  # counts of the messages of --node
     unused_addresses: list[str]  # the proxies of a user's system that had no traffic
+    first_revision: int  # the change log begins after it
     has_incomplete_change_log: bool
     had_wider_cuts: bool  # they also held connections of unknown origin, which may have been within a side
     anomaly_types: list[str]  # of transactions

@@ -284,9 +284,9 @@ class Run:
                 record.findings.append(violation(CRASHES, "crash", text))
             if decide is None:
                 judge(record, Thresholds.of(record.facts), self._system.logs().values())
-                self._explain()
             else:
                 decide()
+            self._explain()
         except BaseException as error:
             record.error, record.verdict = f"a checker failed: {plain(error)}", RunVerdict.ERROR
             raise

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from raftkv.lab.checkers.failed_operations import mention_failed
-from raftkv.lab.checkers.history import NEVER, Operation, Outcome, returned
+from raftkv.lab.checkers.failed_operations import UNLESS_FAILED
+from raftkv.lab.checkers.history import NEVER, Operation, Outcome, returned, unanswered
 from raftkv.lab.checkers.values import show
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict, one_of_each
 
@@ -66,16 +66,17 @@ def check_counter(history: Sequence[Operation], *, initial: int = 0) -> Verdict:
     and returns. ``formats.records`` describes the operations.
     """
     verdict = _decide(history, initial)
-    failed = [one for one in history if one.outcome is Outcome.FAIL and one.name == "add"]
 
     def with_failed(anomaly: Anomaly) -> Anomaly:
-        """Add to an anomaly's text that failed additions would explain it, if they would."""
+        """Add to an anomaly's text that failed additions would explain it. Almost any would, so name none."""
         if anomaly.name != "out-of-bounds":
             return anomaly
         [read] = anomaly.operations
         adds = [one for one in history if one.name == "add" and one.call <= returned(read)]
-        clause = mention_failed([*adds, read], failed, lambda other: not _decide(other, initial).anomalies)
-        return anomaly._replace(text=anomaly.text + clause)
+        possible = [unanswered(one) if one.outcome is Outcome.FAIL else one for one in adds]
+        if _decide([*possible, read], initial).anomalies:
+            return anomaly
+        return anomaly._replace(text=f"{anomaly.text}, {UNLESS_FAILED}")
 
     return verdict._replace(anomalies=tuple(map(with_failed, verdict.anomalies)))
 

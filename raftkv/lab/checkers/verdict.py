@@ -4,7 +4,8 @@ from collections.abc import Callable, Iterable
 from enum import Enum
 from typing import Any, NamedTuple
 
-from raftkv.lab.checkers.history import Operation, Outcome
+from raftkv.lab.checkers.history import Operation
+from raftkv.lab.checkers.words import describe
 
 
 class Validity(Enum):
@@ -28,6 +29,18 @@ class Anomaly(NamedTuple):
     def converted(self, convert: Callable[[Operation], Operation]) -> Anomaly:
         """Return the same anomaly with another form of each operation, such as one with times in seconds."""
         return self._replace(operations=tuple(map(convert, self.operations)))
+
+
+class WrongAnswerAnomaly(Anomaly):
+    """An anomaly whose check has named the wrong answer: that of the last of its operations.
+
+    The first line of its text says why that answer is wrong.
+    """
+
+
+def blamed_by(anomaly: Anomaly) -> Operation | None:
+    """Return the operation with an anomaly's wrong answer, or None if its check has named none."""
+    return anomaly.operations[-1] if isinstance(anomaly, WrongAnswerAnomaly) else None
 
 
 class Verdict(NamedTuple):
@@ -71,9 +84,19 @@ class Findings:
         self._counts: dict[str, int] = {}
 
     def add(self, name: str, text: str, *operations: Operation) -> None:
-        """Record an anomaly."""
-        self._first.setdefault(name, Anomaly(name, text, operations))
-        self._counts[name] = self._counts.get(name, 0) + 1
+        """Record an anomaly that blames no answer."""
+        self.record(Anomaly(name, text, operations))
+
+    def blame(self, name: str, wrong: Operation, sentence: str, *evidence: Operation) -> None:
+        """Record a wrong answer. The ``sentence`` says why it is wrong, and ``evidence`` shows that."""
+        lines = [sentence, f"the wrong answer: {describe(wrong)}"]
+        lines += [f"it contradicts: {describe(one)}" for one in evidence]
+        self.record(WrongAnswerAnomaly(name, "\n".join(lines), (*evidence, wrong)))
+
+    def record(self, anomaly: Anomaly) -> None:
+        """Count an anomaly, and keep it if it is the first of its name."""
+        self._first.setdefault(anomaly.name, anomaly)
+        self._counts[anomaly.name] = self._counts.get(anomaly.name, 0) + 1
 
     def verdict(self, steps: int) -> Verdict:
         """Return the verdict after ``steps`` steps."""
@@ -84,26 +107,6 @@ class Findings:
         return Verdict(Validity.INVALID, steps, reason, anomalies=tuple(self._first.values()))
 
 
-def as_display(text: bytes | None) -> str:
-    """Format a key or value; None becomes "nothing"."""
-    return "nothing" if text is None else text.decode("utf-8", "backslashreplace")
-
-
-def describe(operation: Operation) -> str:
-    """Format an operation with its request, its response and its times."""
-    words = " ".join(map(_word, operation.input))
-    if operation.outcome is Outcome.UNKNOWN or operation.returned is None:
-        return f"{words}, called at {operation.call:.3f} and never answered"
-    span = f"from {operation.call:.3f} to {operation.returned:.3f}"
-    return f"{words} -> {_word(operation.output)}, {span}"
-
-
 def output_of(operation: Operation) -> Any:
     """Return an operation's output, untyped, because its shape depends on the model."""
     return operation.output
-
-
-def _word(value: Any) -> str:
-    if isinstance(value, tuple):
-        return "(" + ", ".join(map(_word, value)) + ")"
-    return as_display(value) if isinstance(value, bytes | None) else str(value)

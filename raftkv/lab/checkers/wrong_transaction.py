@@ -12,8 +12,8 @@ from collections.abc import Callable, Hashable, Iterable, Sequence
 from functools import partial
 
 from raftkv.lab.checkers.elle.transactions import APPEND, requested_steps
-from raftkv.lab.checkers.history import NEVER, Operation, Outcome, returned
-from raftkv.lab.checkers.prefixes import Prefix, search_prefixes, suspects_of, unanswered, until
+from raftkv.lab.checkers.history import NEVER, Operation, Outcome, returned, unanswered
+from raftkv.lab.checkers.prefixes import Prefix, search_prefixes, suspects_of, until
 from raftkv.lab.checkers.verdict import Verdict, output_of
 
 FIRST_REPLIES, GROWTH = 64, 4
@@ -39,13 +39,13 @@ def first_wrong_transaction(
         return check(_with_later_writers(prefix, history, verb))
 
     replies = sorted((one for one in operations if returned(one) < NEVER), key=returned)
-    named = {one.call for one in suspects}
+    named = {one.identity for one in suspects}
     found: Prefix | None = None
     size = end = 0  # the part has ``size`` replies before the index ``end``
     while found or end < len(replies):
         end = end if found else size
         start = max(0, end - size)
-        part = _part(operations, verb, named | {one.call for one in replies[start:end]})
+        part = _part(operations, verb, named | {one.identity for one in replies[start:end]})
         last = [found.last] if found else []
         found = search_prefixes(part, partial(check_prefix, part), suspects=last, tries_whole_first=True)
         if found:
@@ -59,29 +59,29 @@ def first_wrong_transaction(
                     return None
                 if not verdict.anomalies:
                     break
-                named = {one.call for one in suspects_of(verdict)}
-            named |= {one.call for one in (found.last, *suspects_of(found.verdict))}
+                named = {one.identity for one in suspects_of(verdict)}
+            named |= {one.identity for one in (found.last, *suspects_of(found.verdict))}
             end = earlier + 1
         size = max(FIRST_REPLIES, GROWTH * size)
     if found is None:
         return None
     known = _with_later_writers(found.operations, part, verb)
     verdict = explain(known)
-    named = {one.call for one in (found.last, *suspects_of(verdict))}
+    named = {one.identity for one in (found.last, *suspects_of(verdict))}
     whole = {
         form: one
         for one in operations
-        if one.call in named
+        if one.identity in named
         for form in (unanswered(_without_reads(one)), _without_reads(one), unanswered(one), one)
     }
     anomalies = tuple(one.converted(whole.__getitem__) for one in verdict.anomalies)
     return Prefix(whole[found.last], verdict._replace(anomalies=anomalies), known)
 
 
-def _part(operations: Sequence[Operation], verb: str, calls: set[float]) -> list[Operation]:
-    """Return the transactions with these times of call, and without their reads, those that they observed."""
-    chosen = [one for one in operations if one.call in calls]
-    writers = _observed(chosen, (one for one in operations if one.call not in calls), verb)
+def _part(operations: Sequence[Operation], verb: str, named: set[tuple[int, float]]) -> list[Operation]:
+    """Return the transactions with these identities, and without their reads, those that they observed."""
+    chosen = [one for one in operations if one.identity in named]
+    writers = _observed(chosen, (one for one in operations if one.identity not in named), verb)
     return sorted([*chosen, *map(_without_reads, writers)], key=lambda one: one.call)
 
 

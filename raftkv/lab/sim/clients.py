@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager
+from functools import partial
 from random import Random
 from typing import Any
 
@@ -11,7 +12,7 @@ from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.sim.api.generate import API_WORKLOADS
 from raftkv.lab.sim.api.workload import ApiWorkload
 from raftkv.lab.sim.scenario import DEFAULT_WORKLOAD, Operation, Scenario, client_number, member_number
-from raftkv.lab.sim.world.calls import ClientStream
+from raftkv.lab.sim.world.calls import ApiCall, ClientStream
 from raftkv.lab.sim.world.members import Member
 from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads import make
@@ -79,17 +80,19 @@ def with_clock_faults(truth: ChangeHistory, scenario: Scenario) -> ChangeHistory
 class SimPort:
     """The workloads' interface to one simulated member, on the loop's own clock.
 
-    ``requests`` counts the calls and streams, ``sent`` has the requests of the calls, and ``error`` is the
-    text of the last error. ``is_retried`` means that the run repeats the operation until it succeeds.
+    ``operation`` is the number of the client's operation. ``requests`` counts its calls and streams, and
+    ``error`` is the text of the last error. ``is_retried`` means that the run repeats it until it succeeds.
     """
 
-    def __init__(self, world: World, member: Member, client: int = 0, *, is_retried: bool = False) -> None:
+    def __init__(
+        self, world: World, member: Member, client: int = 0, operation: int = 0, *, is_retried: bool = False
+    ) -> None:
         self._client = client
         self._world = world
         self._is_retried = is_retried
         self.member = member
         self.requests = 0
-        self.sent: list[Any] = []
+        self.operation = operation
         self.error = ""
         self.remarks: list[str] = []
         """The ways in which the operation did less than it says. A session may add one much later."""
@@ -104,10 +107,8 @@ class SimPort:
 
     async def call(self, message: Any) -> Any:
         """Send a request and return its response."""
-        self.requests += 1
-        self.sent.append(message)
         try:
-            return await self._world.ask(self._world.new_call(self.member, message, client=self._client))
+            return await self._world.ask(self._new_call(message))
         except RaftKvError as error:
             self.error = str(error)
             scenario, option = self._world.scenario, "option max-txn-ops"
@@ -128,9 +129,11 @@ class SimPort:
         return self._open(request)
 
     def _open(self, request: Any) -> AbstractAsyncContextManager[AsyncIterator[Any]]:
+        return self._world.open(ClientStream(self._world.loop, self._new_call(request)))
+
+    def _new_call(self, request: Any) -> ApiCall:
         self.requests += 1
-        call = self._world.new_call(self.member, request, client=self._client)
-        return self._world.open(ClientStream(self._world.loop, call))
+        return self._world.new_call(self.member, request, client=self._client, operation=self.operation)
 
 
 class SimClients:
@@ -154,6 +157,7 @@ class SimClients:
         # For the report: why an operation did not succeed, and how one did less than it says.
         self._fates: dict[Operation, str] = {}
         self._remarks: dict[Operation, list[str]] = {}
+        self._begun: list[tuple[int, float]] = []  # the client and the time of each operation, by its number
         self.sessions: dict[str, Client] = {}
         self.prepared: asyncio.Task[bool] | None = None
         self.serving: Callable[[], list[Member]] | None = None
@@ -234,11 +238,13 @@ class SimClients:
         client = client_number(operation.client)
         if not timeout_seconds:
             timeout_seconds = CLIENT_TIMEOUTS_SECONDS[client % len(CLIENT_TIMEOUTS_SECONDS)]
-        port = SimPort(self._world, member, client, is_retried=operation not in self._scripted)
+        self._begun.append((client, self._world.loop.now))
+        number = len(self._begun)
+        port = SimPort(self._world, member, client, number, is_retried=operation not in self._scripted)
         self._remarks[operation] = port.remarks
         events, begun = self._world.events, port.now()
         self.operations += 1
-        events.requested(operation, port.sent)
+        events.requested(operation, number)
         try:
             async with asyncio.timeout(timeout_seconds):
                 outcome = await session.run(operation.words, port)
@@ -250,13 +256,14 @@ class SimClients:
                 members=(member.number,),
                 client=client,
                 request=" ".join(operation.words),
+                operation=number,
             )
-            events.responded(operation, "wrong", None)
+            events.responded(number, "wrong", partial(str, error))
             return False
         except TimeoutError:
             session.give_up(operation.words, begun)
             self._world.note(f"{operation.client} gave up")
-            events.responded(operation, Outcome.UNKNOWN.value, None)
+            events.responded(number, Outcome.UNKNOWN.value, str)
             self._settle(operation, Outcome.UNKNOWN, begun)
             return False
         except ConfigError as error:
@@ -272,9 +279,17 @@ class SimClients:
         # "rest" is a client's pause, which completes without sending anything.
         if port.requests or self._verb_of(operation) == "rest":
             self._settle(operation, outcome, begun, port.error)
-        answer = session.answer() if outcome is Outcome.OK else None
-        events.responded(operation, outcome.value, answer)
+        events.responded(
+            number, outcome.value, session.answer if outcome is Outcome.OK else lambda: port.error
+        )
         return outcome is Outcome.OK
+
+    def number_at(self, client: int, time: float) -> int:
+        """Return the number of the operation that a client was running at a time, or 0. It runs only one."""
+        numbered = enumerate(self._begun, 1)
+        return max(
+            (number for number, (who, begun) in numbered if who == client and begun <= time), default=0
+        )
 
     def _verb_of(self, operation: Operation) -> str:
         if self.workload.name == MixedWorkload.name and operation.client not in PROBES:

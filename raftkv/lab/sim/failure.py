@@ -15,6 +15,10 @@ class Facts(NamedTuple):
     """The client's request, as text."""
     call: int = 0
     """The number of that request among all calls of the run, from 1."""
+    operation: int = 0
+    """The number of the client's operation among all of the run, from 1. A background call is in none."""
+    answer: str = ""
+    """The response that was rejected, as text."""
     summary: str = ""
     """One sentence for the top of the report, if the check has no fixed one."""
     is_wrong_step: bool = False
@@ -31,6 +35,8 @@ class FactFields(TypedDict, total=False):
     client: int
     request: str
     call: int
+    operation: int
+    answer: str
     summary: str
     is_wrong_step: bool
     is_exception: bool

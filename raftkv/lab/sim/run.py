@@ -18,7 +18,7 @@ from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.checkers.history import HistoryError
 from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.invariants.ledger import Step
-from raftkv.lab.invariants.rules import Violation
+from raftkv.lab.invariants.rules import Violation, read_is_fresh
 from raftkv.lab.invariants.twists import twist_of
 from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.api.workload import ApiWorkload
@@ -30,6 +30,7 @@ from raftkv.lab.sim.checks.health import Health
 from raftkv.lab.sim.checks.steps import STEP_CHECKS
 from raftkv.lab.sim.checks.steps.base import StepChecks
 from raftkv.lab.sim.checks.steps.duties import check_records
+from raftkv.lab.sim.checks.steps.reads import Readers
 from raftkv.lab.sim.checks.steps.recovery import Disks
 from raftkv.lab.sim.clients import PROBES, WRONG_ANSWER, SimClients, with_clock_faults
 from raftkv.lab.sim.failure import NO_FACTS, CheckFailed, Facts
@@ -40,13 +41,13 @@ from raftkv.lab.sim.requests import first_repeat, longest_ttl
 from raftkv.lab.sim.scenario import OFF, Operation, Scenario, client_number, member_name, member_number
 from raftkv.lab.sim.scenario_file import refuse_foreign_keys, untested_lines
 from raftkv.lab.sim.world import limits
+from raftkv.lab.sim.world.calls import ApiCall
 from raftkv.lab.sim.world.endless import interrupting_endless_loops
 from raftkv.lab.sim.world.events import Listener
 from raftkv.lab.sim.world.loop import OWNER, Deadlock, Livelock, SimLoop
 from raftkv.lab.sim.world.members import CoreFactory, Member
 from raftkv.lab.sim.world.world import World, describe_error
-from raftkv.lab.workloads.port import ChangeHistory, Finding, Workload
-from raftkv.lab.workloads.timing import blaming
+from raftkv.lab.workloads.port import ChangeHistory, Finding
 from raftkv.raft import Part, Role, make_core
 from raftkv.text.values import plain
 
@@ -170,24 +171,22 @@ def _play(
     return run.result
 
 
-def _blaming_first_wrong_answers(workload: Workload, truth: ChangeHistory) -> list[Finding]:
-    """Check a workload's histories. An invalid finding names the first wrong answer, if that is found."""
-    findings = workload.check(truth)
-    for at, finding in enumerate(findings):
-        if finding.verdict.validity is Validity.INVALID:
-            findings[at] = finding._replace(verdict=blaming(finding, workload.histories(truth)))
-    return findings
-
-
 class _Violations(Listener):
     """When each invariant was first violated. Its check fails a moment later, when the member has stopped."""
 
     def __init__(self, world: World) -> None:
-        self._loop = world.loop
+        self._world = world
         self.times: dict[str, float] = {}  # by the name of the check
+        self.calls: dict[str, ApiCall] = {}  # likewise: the client's read that would have been stale
 
     def violated(self, step: Step, violation: Violation) -> None:
-        self.times.setdefault(f"rule {violation.rule.name}", self._loop.now)
+        check = f"rule {violation.rule.name}"
+        if check in self.times:
+            return
+        self.times[check] = self._world.loop.now
+        reads = self._world.get(Readers).by_member.get(step.node_id)
+        if reads and violation.rule is read_is_fresh and (call := reads.call_misled_by(step)):
+            self.calls[check] = call
 
 
 class _Run:
@@ -276,6 +275,10 @@ class _Run:
         self.result.check = failure.check
         self.result.detail = failure.detail
         self.result.facts = failure.facts
+        if call := self._violations.calls.get(failure.check):
+            self.result.facts = failure.facts._replace(
+                client=call.client, request=plain(call.request), call=call.number, operation=call.operation
+            )
         noticed_at = self.loop.now if failure.at is None else failure.at
         self.result.failed_at = self._violations.times.get(failure.check, noticed_at)
         self.result.early = self.world.healed_at is None
@@ -581,7 +584,7 @@ class _Run:
         truth = with_clock_faults(history_of(self.world).change_log(), self.scenario)
         findings = self._timed("answers", lambda: self._findings(truth))
         for finding in findings:
-            if (anomaly := final.anomaly_of(finding)) is not None:
+            if (anomaly := final.anomaly_of(finding, self.clients.number_at)) is not None:
                 # This raises ConfigError instead if a script used keys that are not its workload's.
                 refuse_foreign_keys(self.scenario, anomaly.check)
                 return anomaly
@@ -594,13 +597,13 @@ class _Run:
         expected. Raises ConfigError if a checker rejects a history as malformed.
         """
         try:
-            found = _blaming_first_wrong_answers(self.workload, truth)
+            found = self.workload.check(truth)
         except HistoryError as error:
             # Point to the script's line that repeats a value which must be unique, if there is one.
             raise self.scenario.error_at(first_repeat(self.scenario), error.reason) from None
         # The probes, which write and read at each member after healing, may have a history of their own.
         if self.clients.has_separate_probes:
-            found += _blaming_first_wrong_answers(self.clients.probes, truth)
+            found += self.clients.probes.check(truth)
         if self._lacks_majority or not self.scenario.operations:
             return [finding for finding in found if finding.verdict.validity is not Validity.UNKNOWN]
         return found

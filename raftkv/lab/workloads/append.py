@@ -208,7 +208,8 @@ class AppendWorkload(BaseWorkload[AppendClient]):
     def check(self, truth: ChangeHistory | None) -> list[Finding]:
         history = self.operations()
         check = check_list_append if self._model == LIST_APPEND else check_rw_register
-        return [Finding(self._model, check(history, self.consistency), len(history))]
+        verdict = check(history, self.consistency)
+        return [Finding.of(self._model, verdict, history, consistency=self.consistency)]
 
     def histories(self, truth: ChangeHistory | None = None) -> dict[str, Sequence[str]]:
         return {

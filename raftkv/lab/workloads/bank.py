@@ -111,7 +111,7 @@ class BankWorkload(BaseWorkload[BankClient]):
     def check(self, truth: ChangeHistory | None) -> list[Finding]:
         history = self.operations()
         verdict = check_bank(history, total=TOTAL, accounts=NAMES)
-        return [Finding(BANK, verdict, len(history))]
+        return [Finding.of(BANK, verdict, history, total=TOTAL, accounts=NAMES)]
 
     def histories(self, truth: ChangeHistory | None = None) -> dict[str, Sequence[str]]:
         lines = write_records(self.operations(), BANK, total=TOTAL, accounts=list(NAMES))

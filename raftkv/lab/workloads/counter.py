@@ -72,7 +72,7 @@ class CounterWorkload(BaseWorkload[CounterClient]):
 
     def check(self, truth: ChangeHistory | None) -> list[Finding]:
         history = self.operations()
-        return [Finding(COUNTER, check_counter(history), len(history))]
+        return [Finding.of(COUNTER, check_counter(history), history)]
 
     def histories(self, truth: ChangeHistory | None = None) -> dict[str, Sequence[str]]:
         return {COUNTER: list(write_records(self.operations(), COUNTER))}

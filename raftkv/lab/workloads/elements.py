@@ -101,7 +101,7 @@ class SetWorkload(BaseWorkload[SetClient]):
 
     def check(self, truth: ChangeHistory | None) -> list[Finding]:
         history = self.operations()
-        return [Finding(SET, check_set(history), len(history))]
+        return [Finding.of(SET, check_set(history), history)]
 
     def histories(self, truth: ChangeHistory | None = None) -> dict[str, Sequence[str]]:
         return {SET: list(write_records(self.operations(), SET))}

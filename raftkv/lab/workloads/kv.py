@@ -6,9 +6,11 @@ from random import Random
 from typing import Any
 
 from raftkv.lab.checkers.formats.history_jsonl import write_history
+from raftkv.lab.checkers.formats.records import Records
 from raftkv.lab.checkers.formats.runs_jsonl import prefix_end
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.linearizability.mvcc_kv import Kv, MvccKv, branch_of
+from raftkv.lab.checkers.verdict import Validity
 from raftkv.lab.workloads.kv_checks import PastRead, judge, with_others
 from raftkv.lab.workloads.messages import clear, found_in, get, put, revision_of, txn, unchanged
 from raftkv.lab.workloads.port import (
@@ -255,7 +257,11 @@ class KvWorkload(BaseWorkload[Session]):
         history = self.operations()
         past = [one for session in self.sessions for one in session.past]
         verdict = judge(history, past, truth, self._owns, self._initial_revision)
-        return [Finding(MvccKv.name, verdict, len(history))]
+        records = None
+        if verdict.validity is Validity.INVALID:
+            whole = with_others(history, truth, self._owns, self._initial_revision)
+            records = Records.of(whole, initial_revision=self._initial_revision)
+        return [Finding(MvccKv.name, verdict, len(history), records)]
 
     def histories(self, truth: ChangeHistory | None = None) -> dict[str, Sequence[str]]:
         history = with_others(self.operations(), truth, self._owns, self._initial_revision)

@@ -16,7 +16,7 @@ from raftkv.lab.checkers.linearizability.mvcc_kv import (
 )
 from raftkv.lab.checkers.linearizability.patch import Write, patch_history, puts_of
 from raftkv.lab.checkers.linearizability.timeline import done_with_results
-from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
+from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict, WrongAnswerAnomaly
 from raftkv.lab.workloads.port import ChangeHistory
 from raftkv.text.values import plain
 
@@ -115,7 +115,7 @@ def durability(history: Sequence[Operation], writes: Writes) -> Anomaly | None:
         wrote = set(puts_in(done_requests(operation)))
         if wrote and not wrote <= writes.get(revision or 0, set()):
             message = f"{plain(operation.input)} was acknowledged at revision {revision}, but was lost"
-            return Anomaly("durability", message, (operation,))
+            return WrongAnswerAnomaly("durability", message, (operation,))
     return None
 
 
@@ -138,7 +138,7 @@ def exactly_once(history: Sequence[Operation], writes: Writes) -> Anomaly | None
             message = (
                 f"revision {revision} wrote {_named(written)}, but the response reported {_named(wrote)}"
             )
-            return Anomaly(EXACTLY_ONCE, message, (writer,))
+            return WrongAnswerAnomaly(EXACTLY_ONCE, message, (writer,))
         for write in sorted(written, key=repr):
             _key, value = write
             if value is not None and (anomaly := _not_owned(write, owners.get(write, []))):
@@ -146,7 +146,7 @@ def exactly_once(history: Sequence[Operation], writes: Writes) -> Anomaly | None
             earlier = first_revision.setdefault(write, revision)
             if earlier != revision and len(owners.get(write, [])) == 1:
                 message = f"{_named([write])} was done at revision {earlier} and again at {revision}"
-                return Anomaly(EXACTLY_ONCE, message, tuple(owners[write]))
+                return WrongAnswerAnomaly(EXACTLY_ONCE, message, tuple(owners[write]))
     return None
 
 
@@ -156,7 +156,7 @@ def _not_owned(write: Write, owners: list[Operation]) -> Anomaly | None:
         return Anomaly(EXACTLY_ONCE, f"{_named([write])} was written, but no client requested it")
     if all(owner.outcome is Outcome.FAIL for owner in owners):
         message = f"{_named([write])} was written, but its request had failed"
-        return Anomaly(EXACTLY_ONCE, message, tuple(owners[:1]))
+        return WrongAnswerAnomaly(EXACTLY_ONCE, message, tuple(owners[:1]))
     return None
 
 

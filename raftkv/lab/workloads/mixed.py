@@ -49,8 +49,8 @@ class MixedClient:
     def give_up(self, words: OperationWords, begun: float) -> None:
         self._client(words).give_up(words[1:], begun)
 
-    def answer(self) -> object:
-        return self._last.answer() if self._last is not None else None
+    def answer(self) -> str:
+        return self._last.answer() if self._last is not None else ""
 
     def _client(self, words: OperationWords) -> Client:
         """Return the client of the workload that an operation's first word names, creating it if needed."""

@@ -11,6 +11,7 @@ from raftkv.lab.checkers.elle.transactions import is_transaction, transaction_wo
 from raftkv.lab.checkers.formats.reader import is_null_read
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.verdict import Validity, Verdict
+from raftkv.lab.checkers.words import answer_words, request_words
 from raftkv.lab.workloads.messages import expect_type
 from raftkv.lab.workloads.port import READ, NotSent, OperationWords, Port, is_definite, no_lease, outcome_of
 from raftkv.schema.kv import CompactionRequest
@@ -33,7 +34,7 @@ def client_name(process: int) -> str:
     return f"c{process % MAX_CLIENTS}"
 
 
-class _Process(int):
+class ClientProcess(int):
     """A process number that the checkers' texts show as its client's name."""
 
     __str__ = client_name
@@ -52,10 +53,17 @@ def operation_text(operation: Operation) -> str:
         words = transaction_words(operation, {})
         return f"{client_name(operation.process)}: {words} ({operation.outcome.value})"
     request = " ".join(plain(one) for one in unpadded(operation.input) if one is not None)
-    response = "" if operation.output is None else f" -> {plain(unpadded(operation.output))}"
-    if is_null_read(operation):
-        response = " -> null"
-    return f"{client_name(operation.process)}: {request}{response} ({operation.outcome.value})"
+    response = f" -> {answer}" if (answer := answer_text(operation)) else ""
+    words = f"{request_words(operation) or request}{response}"
+    return f"{client_name(operation.process)}: {words} ({operation.outcome.value})"
+
+
+def answer_text(operation: Operation) -> str:
+    """Return an operation's response for a report, or "" if it has none."""
+    if operation.output is None:
+        return "null" if is_null_read(operation) else ""
+    short = operation._replace(input=unpadded(operation.input), output=unpadded(operation.output))
+    return answer_words(short) or plain(short.output)
 
 
 class Recorder(ABC):
@@ -74,7 +82,7 @@ class Recorder(ABC):
         self._sent: Request | None = None
         """The current operation's request, from ``invoke`` until it is recorded."""
         self._is_definite: Callable[[RaftKvError], bool] = is_definite
-        self._last_output: object = None
+        self._recorded: Operation | None = None
 
     @abstractmethod
     async def perform(self, words: OperationWords, port: Port) -> Hashable:
@@ -101,7 +109,7 @@ class Recorder(ABC):
     async def run(self, words: OperationWords, port: Port) -> Outcome:
         """Perform an operation and record it. A ``perform`` may use this for an operation within another."""
         self._begun = port.now()
-        self._sent = self._last_output = None
+        self._sent = self._recorded = None
         self._is_definite = is_definite
         try:
             result = await self.perform(words, port)
@@ -129,8 +137,8 @@ class Recorder(ABC):
         if self._sent is not None:
             self.record(self._sent, begun, ended=None, output=None, outcome=Outcome.UNKNOWN)
 
-    def answer(self) -> object:
-        return self._last_output
+    def answer(self) -> str:
+        return "" if self._recorded is None else answer_text(self._recorded)
 
     def record(
         self, request: Request, begun: float, ended: float | None, output: Hashable, outcome: Outcome
@@ -144,8 +152,8 @@ class Recorder(ABC):
         # Begin strictly after the client's previous operation: equal times would make the two concurrent.
         begun = max(begun, nextafter(self._free_since, inf))
         ended = None if ended is None or not known else max(begun, ended)
-        self.history.append(Operation(_Process(self._process), begun, ended, request, output, outcome))
-        self._sent, self._last_output = None, output
+        self.history.append(Operation(ClientProcess(self._process), begun, ended, request, output, outcome))
+        self._sent, self._recorded = None, self.history[-1]
         self._free_since = begun if ended is None else ended
         if not known:
             self._process += MAX_CLIENTS

@@ -14,7 +14,7 @@ from raftkv.lab.checkers.formats.history_jsonl import write_history
 from raftkv.lab.checkers.history import NEVER, Operation, Outcome
 from raftkv.lab.checkers.linearizability.check import check
 from raftkv.lab.checkers.linearizability.models import CasRegister
-from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
+from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict, WrongAnswerAnomaly
 from raftkv.lab.workloads.kv_checks import text
 from raftkv.lab.workloads.messages import absent, clear, get, has_value, put, txn
 from raftkv.lab.workloads.port import CAS, READ, ChangeHistory, Finding, OperationWords, Port, WrongAnswer
@@ -168,7 +168,7 @@ class RegisterWorkload(BaseWorkload[RegisterClient]):
         verdict = _verdict(history, truth)
         if verdict.validity is Validity.VALID and truth is not None and (found := misplaced(history, truth)):
             verdict = Verdict(Validity.INVALID, verdict.steps, found.text, anomalies=(found,))
-        return [Finding(CasRegister.name, verdict, len(history))]
+        return [Finding.of(CasRegister.name, verdict, history)]
 
     def histories(self, truth: ChangeHistory | None = None) -> dict[str, Sequence[str]]:
         return {CasRegister.name: list(write_history(self._history(truth), CasRegister()))}
@@ -295,12 +295,12 @@ def misplaced(history: Sequence[Operation], truth: ChangeHistory) -> Anomaly | N
         write = _write_of(operation)
         acknowledged = operation.outcome is Outcome.OK and operation.output is not False
         if acknowledged and write not in written:
-            return Anomaly(
+            return WrongAnswerAnomaly(
                 "durability", f"{plain(operation.input)} was acknowledged, and never written", (operation,)
             )
         if operation.outcome is Outcome.FAIL and write in written and writers[write] == 1:
             message = f"{plain(operation.input)} had failed, and was written"
-            return Anomaly("exactly once", message, (operation,))
+            return WrongAnswerAnomaly("exactly once", message, (operation,))
     return None
 
 

@@ -20,6 +20,8 @@ from raftkv.classroom.project.stages import STAGES, ClusterStage
 from raftkv.classroom.project.trial import Trial
 from raftkv.cli.main import main
 from raftkv.lab.chaos.errors import ChaosViolation
+from raftkv.lab.chaos.systems.maelstrom.clients import NodeClients
+from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.raft.dialect import EMPTY, Append, Entry
 from raftkv.lab.chaos.systems.maelstrom.raft.rules import Broken, Rule
 from raftkv.lab.chaos.systems.maelstrom.run import watched
@@ -117,6 +119,30 @@ async def test_a_follower_that_ignores_a_stale_candidate_is_not_left_to_time_out
     replaced, committed = (one for one in STAGES[10].situations if "while a write is pending" in one.text)
     monkeypatch.setitem(STAGES, 10, STAGES[10]._replace(situations=[replaced, committed]))
     assert failures(await run(tmp_path, (figure2_node, option), [10])) == []
+
+
+async def test_a_failed_stage_tells_the_story_with_the_fault_that_it_injected(tmp_path):
+    [result] = await run(tmp_path, (figure2_node, "no-deduplication"), [5])
+    assert result.status == "failed"
+    recorded = json.loads((tmp_path / "stage-5" / "run.json").read_text())
+    assert recorded["figures"]["fired"]
+    assert all(line in result.observed for line in recorded["story"])
+    assert re.search("delivered again.*wrong answer", result.observed, re.DOTALL), result.observed
+
+
+def test_a_partition_within_another_is_recorded_as_the_cuts_that_were_in_force(tmp_path):
+    async def cuts():
+        trial = Trial(NodeClients(MessageNetwork(["unused"], 3, tmp_path, seed=0, timeout=1), "lin-kv", 0), 0)
+        with trial.split(["n1"]):
+            with trial.split(["n2"]):
+                assert ("n1", "n3") not in trial.network.cut
+            with trial.split(trial.nodes):
+                assert not trial.network.cut
+            assert ("n1", "n3") in trial.network.cut
+        assert not trial.network.cut
+        return [one.targets for one in trial.faults.records]
+
+    assert asyncio.run(cuts()) == [("n1",), ("n2",), ("n1",), ("n1",)]
 
 
 async def test_a_correct_node_passes_the_cluster_stages(tmp_path):

@@ -58,7 +58,7 @@ def test_the_read_that_pins_the_order_is_drawn():
 
 
 def test_every_linearization_point_lies_in_its_bar_and_after_the_previous_one(monkeypatch):
-    monkeypatch.setattr("raftkv.lab.checkers.event_checks.CERTIFIED_MODELS", ())  # as for a lock
+    monkeypatch.setattr("raftkv.lab.checkers.wrong_answer.CERTIFIED_MODELS", ())  # as for a lock
     svg = drawn(Path(INVALID).read_text(), "cas-register").find(".//details//svg")
     points = [(int(one.get("cx")), one.get("cy")) for one in svg.findall("circle")]
     assert len(points) > 10

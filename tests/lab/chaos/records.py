@@ -7,6 +7,7 @@ from raftkv.lab.chaos.interface import Effect, FaultRecord, NodeState
 from raftkv.lab.chaos.record import ClientOperation, FinalState, Record, RunVerdict, Sample
 from raftkv.lab.checkers.etcd.lock import LockRun, check_locks
 from raftkv.lab.checkers.formats.history_jsonl import write_history
+from raftkv.lab.checkers.formats.records import Records
 from raftkv.lab.checkers.formats.runs_jsonl import write_locks
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.linearizability.models import CasRegister
@@ -86,6 +87,7 @@ def a_stale_read_record(text: str = "wrong") -> Record:
     record, history = a_failed_record(text), operations()
     history[11] = history[11]._replace(output="8")
     record.histories = {"cas-register": list(write_history(history, CasRegister()))}
+    record.findings[0] = record.findings[0]._replace(records=Records.of(history))
     return record
 
 

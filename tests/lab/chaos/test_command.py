@@ -165,6 +165,29 @@ def test_the_keys_of_every_workload_count_as_a_runs_own(emptied):
     assert [key for key in keys if not OWN_NAMES.fullmatch(key)] == []
 
 
+def test_an_endpoint_that_is_down_from_the_start_is_refused_before_anything_changes(emptied, capsys):
+    down = f"http://127.0.0.1:{free_ports(1)[0]}"
+    with BlockingClient(emptied) as client:
+        revision = client.put(END_KEY, "").revision
+        assert main(["chaos", "run", "--system", "external", "--endpoints", ",".join([*emptied, down])]) == 1
+        assert f"aborted: {down} does not respond" in capsys.readouterr().out
+        assert client.get(END_KEY).mod_revision == revision
+
+
+def test_a_run_on_an_external_cluster_that_was_compacted_has_a_change_log(emptied, tmp_path, capsys):
+    with BlockingClient(emptied) as client:
+        client.put("w1", "of an earlier run")
+        client.compact(client.put(END_KEY, "").revision)
+    command = ["chaos", "run", "--system", "external", "--endpoints", ",".join(emptied), "--faults", "none"]
+    main([*command, "--workload", "watch", "--time", "1s", "--clients", "4", "--out", str(tmp_path / "run")])
+    for _ in range(2):  # the second time, from the files
+        found = run_json(tmp_path / "run")
+        assert "has_incomplete_change_log" not in found
+        assert {one["model"]: one["verdict"] for one in found["findings"]}["watch"] == "valid"
+        assert found["verdict"] != "failed", capsys.readouterr().out
+        main(["chaos", "check", str(tmp_path / "run")])
+
+
 def test_external_cluster_is_tested_at_its_endpoints(
     emptied: list[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -329,5 +352,5 @@ def test_endpoints_that_do_not_respond_are_an_error(
     urls = [f"http://127.0.0.1:{port}" for port in free_ports(2)]
     where = ["--system", "external", "--endpoints", ",".join(urls)]
     assert main(["chaos", "run", *where, "--out", str(out)]) == 1
-    assert f"aborted: none of {', '.join(urls)} responds" in capsys.readouterr().out
+    assert f"aborted: {urls[0]} does not respond" in capsys.readouterr().out
     assert run_json(out)["verdict"] == "error"

@@ -32,11 +32,6 @@ NAMED = {
         [write(1), write(2, FAILED), write(3, FAILED), ("read", "k", 2)],
         "process 1: write k 2, called at 2",
     ),
-    "overwritten": (
-        CasRegister(),
-        [write(2), write(1), write(2, FAILED), write(3, FAILED), ("read", "k", 2)],
-        "process 2: write k 2, called at 4",
-    ),
     "written only later": (
         CasRegister(),
         [write(2, FAILED), ("read", "k", 2), write(2)],
@@ -56,6 +51,16 @@ NAMED = {
         KvAppend(),
         [*(("append", "k", one, FAILED) for one in "abc"), ("get", "k", "ac")],
         "process 0: append k a, called at 0; process 2: append k c, called at 4",
+    ),
+    "the initial value is no origin of another": (
+        CasRegister(0),
+        [write(2, FAILED), ("cas", "k", 2, 3, True)],
+        "process 0: write k 2, called at 0",
+    ),
+    "release": (
+        Mutex(),
+        [("acquire", "k", None), ("release", "k", FAILED), ("acquire", "k", None)],
+        "process 1: release k, called at 2",
     ),
     "put": (
         MvccKv(),
@@ -80,20 +85,31 @@ def test_the_failed_operation_is_named(name):
         [("read", "k", 2), write(2, FAILED)],
         [("write", "other", 2, FAILED), ("read", "k", 2)],
         [write(1), write(2), write(3, FAILED), ("read", "k", 1)],
+        [("cas", "k", 0, 3, FAILED), write(3), write(0), ("read", "k", 3)],
+        [write(2), write(1), write(2, FAILED), ("read", "k", 2)],
+        [write(1), ("cas", "k", 1, 2, UNKNOWN), write(2, FAILED), ("read", "k", 2), ("read", "k", 1)],
+        [write(None, FAILED), write(1), ("read", "k", None)],
+        [
+            ("append", "k", "a", None),
+            ("append", "k", "b", None),
+            ("put", "k", "a", FAILED),
+            ("get", "k", "a"),
+        ],
+        [("release", "k", FAILED), ("acquire", "k", None), ("acquire", "k", None)],
+        [("acquire", "k", FAILED), ("release", "k", None)],
     ],
 )
-def test_a_failed_operation_that_explains_nothing_is_not_named(lines):
-    verdict = check(in_turn(*lines), CasRegister())
+def test_a_failed_operation_is_not_named_unless_it_alone_explains_the_answer(lines):
+    models = {"get": KvAppend(), "acquire": Mutex(), "release": Mutex()}
+    verdict = check(in_turn(*lines), models.get(lines[-1][0], CasRegister()))
     assert verdict.validity is Validity.INVALID and UNLESS_FAILED not in verdict.reason
 
 
-def test_a_counter_and_a_lock_name_no_failure_because_any_would_do():
+def test_a_counter_names_no_failure_because_any_would_do():
     [found] = check_counter(in_turn(("add", 2, FAILED), ("add", 4, FAILED), ("read", 2))).anomalies
     assert found.text.endswith(f"between 0 and 0, {UNLESS_FAILED}")
     [found] = check_counter(in_turn(("add", 1, FAILED), ("read", 2))).anomalies
     assert found.text.endswith("between 0 and 0")
-    lock = in_turn(("acquire", "k", None), ("release", "k", FAILED), ("acquire", "k", None))
-    assert check(lock, Mutex()).reason.endswith(UNLESS_FAILED)
 
 
 @pytest.mark.parametrize(

@@ -229,8 +229,9 @@ def test_acknowledged_put_must_be_in_the_change_log_with_its_lease() -> None:
 
 def test_the_text_says_what_happened() -> None:
     [anomaly] = check_leases(LeaseRun([*BEGUN, get(4.8, 4.9, None)])).anomalies
-    assert anomaly.text == (
-        "a read did not find 'a' by 4.900, but lease 7 could not run out before 5.000 "
-        "(grant 7 5 -> (1, 5), from 0.000 to 0.100)"
-    )
+    assert anomaly.text.splitlines() == [
+        "a read did not find 'a' by 4.900 s, but a grant had promised lease 7 until 5.000 s",
+        "the wrong answer: process 0: get a -> no such key, at revision 4; from 4.800 to 4.900 s",
+        "it contradicts: process 0: grant lease 7 for 5 s -> TTL 5 s, at revision 1; from 0.000 to 0.100 s",
+    ]
     assert anomaly.operations == (GRANT, get(4.8, 4.9, None))

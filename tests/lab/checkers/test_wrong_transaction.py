@@ -4,7 +4,15 @@ from random import Random
 
 import pytest
 
-from raftkv.lab.checkers import Operation, Outcome, Records, Validity, event_checks, wrong_transaction
+from raftkv.lab.checkers import (
+    Operation,
+    Outcome,
+    Records,
+    Validity,
+    record_checks,
+    wrong_answer,
+    wrong_transaction,
+)
 from raftkv.lab.checkers.elle.levels import STRICT
 from raftkv.lab.checkers.history import NEVER, returned
 from raftkv.lab.checkers.prefixes import suspects_of, unanswered
@@ -48,12 +56,12 @@ def flawed_history(model, random, length, flawed, flaws):
 
 def verdict_on(history, model, level=STRICT):
     records = Records(history, {"consistency": level}, [])
-    return event_checks.check_records(records, model, CheckOptions(), "")[0]
+    return record_checks.check_records(records, model, CheckOptions(), "")[0]
 
 
 def search(history, model, verdict, level=STRICT):
     records = Records(history, {"consistency": level}, [])
-    return event_checks.shortest_invalid_prefix(records, model, suspects_of(verdict), known=verdict.anomalies)
+    return wrong_answer.shortest_invalid_prefix(records, model, suspects_of(verdict), known=verdict.anomalies)
 
 
 @pytest.mark.parametrize(
@@ -85,13 +93,13 @@ def test_the_wrong_answer_ends_the_shortest_invalid_prefix(model, level, flaws, 
 @pytest.mark.parametrize("model", MODELS)
 def test_the_search_checks_little_more_than_the_history_once(model, flawed, monkeypatch):
     history = flawed_history(model, Random(0), 2000, flawed, flaws=["stale"])
-    verdict, sizes, find = verdict_on(history, model), [], event_checks.find_anomalies
+    verdict, sizes, find = verdict_on(history, model), [], record_checks.find_anomalies
 
     def counting(part, *arguments, only, **options):
         sizes.append((len(part), only))
         return find(part, *arguments, only=only, **options)
 
-    monkeypatch.setattr(event_checks, "find_anomalies", counting)
+    monkeypatch.setattr(record_checks, "find_anomalies", counting)
     assert abs(search(history, model, verdict).last.call - flawed[0]) < 3
     confirmed = 0 if model == "list-append" else flawed[0]  # for lists, the cycles show where to begin
     assert sum(size for size, _only in sizes) < confirmed + 800

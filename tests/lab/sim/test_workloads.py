@@ -9,7 +9,7 @@ import pytest
 from raftkv.lab.checkers import Outcome
 from raftkv.lab.sim.checks.final import anomaly_of
 from raftkv.lab.sim.clients import with_clock_faults
-from raftkv.lab.sim.run import Result, _blaming_first_wrong_answers, run_scenario
+from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Fault, Heal, Operation, Scenario, format_scenario, parse_scenario
 from raftkv.lab.sim.search import shrink
 from raftkv.lab.sim.search.generate import PROFILES, generate_scenario
@@ -172,8 +172,8 @@ def test_a_failure_of_a_counter_is_dated_by_its_first_wrong_answer() -> None:
     writer.record(("add", 4), 1.0, 1.5, None, Outcome.OK)
     reader.record(("read",), 2.0, 2.5, 0, Outcome.OK)
     late.record(("read",), 3.0, 3.5, None, Outcome.OK)
-    [finding] = _blaming_first_wrong_answers(workload, ChangeHistory([]))
-    failure = anomaly_of(finding)
+    [finding] = workload.check(ChangeHistory([]))
+    failure = anomaly_of(finding, number_at=lambda client, time: 0)
     assert (failure.check, failure.at, failure.facts.client) == ("out-of-bounds", 2.5, 1)
 
 
@@ -189,7 +189,7 @@ def test_a_failure_of_transactions_is_dated_by_its_first_wrong_answer() -> None:
     read(reader, 2.0, "x", (1,))
     read(late, 3.0, "x", ())
     read(reader, 6.0, "y", (9,))
-    [finding] = _blaming_first_wrong_answers(workload, ChangeHistory([]))
-    failure = anomaly_of(finding)
+    [finding] = workload.check(ChangeHistory([]))
+    failure = anomaly_of(finding, number_at=lambda client, time: 0)
     assert (failure.check, failure.at, failure.facts.client) == ("G-single-realtime", 3.5, 2)
     assert "process c2: read x []; called at 3.0, answered at 3.5" in failure.detail

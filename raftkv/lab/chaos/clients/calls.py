@@ -3,20 +3,21 @@
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from raftkv.lab.chaos.clients.generators import Request
 from raftkv.lab.chaos.record import ClientOperation
-from raftkv.lab.checkers.certificate import Certificate, find_certificate
-from raftkv.lab.checkers.formats.history_jsonl import event_type, write_events
+from raftkv.lab.checkers.formats.event_log import EventLog, add_events
+from raftkv.lab.checkers.formats.history_jsonl import event_objects, event_type, write_events
 from raftkv.lab.checkers.formats.records import Records
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.linearizability.check import FIRST_PORTION, check
 from raftkv.lab.checkers.linearizability.custom import CUSTOM
 from raftkv.lab.checkers.linearizability.models import CasRegister
-from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
+from raftkv.lab.checkers.verdict import Validity, Verdict
 from raftkv.lab.workloads.port import Finding
-from raftkv.lab.workloads.record import MAX_CLIENTS, client_name
+from raftkv.lab.workloads.record import MAX_CLIENTS, ClientProcess, client_name
 
 MAX_TEXT_CHARS = 300
 """Reports show only this much of a value."""
@@ -96,10 +97,10 @@ class Call:
 
     def operation(self) -> Operation:
         """Return the request for the checker."""
-        request = tuple(self.request.values())
+        process, request = ClientProcess(self.process), tuple(self.request.values())
         if self.returned is None or self.outcome is Outcome.UNKNOWN:
-            return Operation(self.process, self.sent, None, request, None, Outcome.UNKNOWN)
-        return Operation(self.process, self.sent, self.returned, request, self.output, self.outcome)
+            return Operation(process, self.sent, None, request, None, Outcome.UNKNOWN)
+        return Operation(process, self.sent, self.returned, request, self.output, self.outcome)
 
     def for_report(self, workload: str) -> ClientOperation:
         """Return the request as a line of operations.jsonl."""
@@ -121,41 +122,54 @@ def as_text(value: Any) -> str:
 
 def history_lines(calls: Sequence[Call], header: Mapping[str, Any]) -> list[str]:
     """Return the calls as a file for ``history check``. ``header`` names the model."""
+    describe = partial(_event, header["model"])
+    return list(write_events(_as_events(calls), {**header, "process_stride": MAX_CLIENTS}, describe))
 
-    def event(operation: Operation, *, completed: bool) -> dict[str, Any]:
-        """Return the line for an operation's invocation, or for its completion."""
-        f, key, value = operation.input
-        line = {"type": event_type(operation, completed=completed), "f": f, "key": key, "value": value}
-        if line["type"] == "fail":
-            line["error"] = "failed"  # a "fail" without an error would mean that a cas compared unequal
-        elif line["type"] == "ok":
-            if header["model"] == CUSTOM or f in ("read", "txn"):
-                line["value"] = operation.output
-            elif operation.output is False:  # a cas that compared unequal, or a lock that was refused
-                line["type"] = "fail"
-        return line
 
-    operations = [
+def event_log(calls: Sequence[Call], header: Mapping[str, Any]) -> EventLog:
+    """Return the events of ``history_lines``, each with its place in that file. Raises ``HistoryError``."""
+    model = header["model"]
+    log = EventLog(f"history-{model}.jsonl", header=dict(header))
+    events = event_objects(_as_events(calls), partial(_event, model))
+    return add_events(log, ((f"{log.name}:{line}", one) for line, one in enumerate(events, 2)), model)
+
+
+def _as_events(calls: Sequence[Call]) -> list[Operation]:
+    """Return an operation for each call, whose input is the ``f``, ``key`` and ``value`` of its events."""
+    return [
         call.operation()._replace(
-            input=(call.f, call.key, call.value), returned=call.returned, outcome=call.known_outcome
+            process=call.process,
+            input=(call.f, call.key, call.value),
+            returned=call.returned,
+            outcome=call.known_outcome,
         )
         for call in calls
     ]
-    return list(write_events(operations, {**header, "process_stride": MAX_CLIENTS}, event))
+
+
+def _event(model: str, operation: Operation, *, completed: bool) -> dict[str, Any]:
+    """Return the fields of an operation's invocation, or of its completion."""
+    f, key, value = operation.input
+    event = {"type": event_type(operation, completed=completed), "f": f, "key": key, "value": value}
+    if event["type"] == "fail":
+        event["error"] = "failed"  # a "fail" without an error would mean that a cas compared unequal
+    elif event["type"] == "ok":
+        if model == CUSTOM or f in ("read", "txn"):
+            event["value"] = operation.output
+        elif operation.output is False:  # a cas that compared unequal, or a lock that was refused
+            event["type"] = "fail"
+    return event
 
 
 def check_registers(calls: Sequence[Call]) -> Finding:
-    """Check linearizability key by key. A violation names the earliest reply that no order explains."""
-    by_key: dict[int, list[Call]] = {}
+    """Check linearizability key by key. An invalid finding has the history of the invalid keys."""
+    by_key: dict[int, list[Operation]] = {}
     for call in calls:
-        by_key.setdefault(call.key, []).append(call)
-    verdicts = {
-        key: check([one.operation() for one in on_key], CasRegister()) for key, on_key in by_key.items()
-    }
+        by_key.setdefault(call.key, []).append(call.operation())
+    verdicts = {key: check(history, CasRegister()) for key, history in by_key.items()}
     if invalid := [key for key, verdict in verdicts.items() if verdict.validity is Validity.INVALID]:
-        on_invalid = {one.operation(): one for key in invalid for one in by_key[key]}
-        verdict, certificate = _explained(on_invalid, verdicts)
-        return Finding(CasRegister.name, verdict, len(calls), certificate)
+        records = Records.of(one for key in invalid for one in by_key[key])
+        return Finding(CasRegister.name, verdicts[invalid[0]], len(calls), records)
     valid = Verdict(Validity.VALID, sum(one.steps for one in verdicts.values()))
     verdict = next((one for one in verdicts.values() if one.validity is Validity.UNKNOWN), valid)
     return Finding(CasRegister.name, verdict, len(calls))
@@ -165,18 +179,3 @@ def is_plainly_invalid(calls: Sequence[Call]) -> bool:
     """Return whether a brief search refutes the history of one register. It is quick enough during a run."""
     verdict = check([call.operation() for call in calls], CasRegister(), max_steps=FIRST_PORTION)
     return verdict.validity is Validity.INVALID
-
-
-def _explained(
-    calls: Mapping[Operation, Call], verdicts: Mapping[Any, Verdict]
-) -> tuple[Verdict, Certificate | None]:
-    """Return the verdict on the key with the first wrong answer. ``calls`` are those on the invalid keys."""
-    keys = [one.key for one in calls]
-    suspects = [one for verdict in verdicts.values() for one in verdict.refused]
-    if (certificate := find_certificate(Records(list(calls), {}, keys), CasRegister.name, suspects)) is None:
-        return verdicts[keys[0]], None
-    wrong, others = certificate.wrong, [f"  {calls[one]}" for one in certificate.others]
-    lines = [str(calls[wrong]), *(["other requests on that key:", *others] if others else [])]
-    anomaly = Anomaly("first wrong answer", "\n".join(lines), (wrong,))
-    reason = f"the replies for key {wrong.key} are not linearizable"
-    return verdicts[wrong.key]._replace(reason=reason, refused=(wrong,), anomalies=(anomaly,)), certificate

@@ -11,7 +11,7 @@ from random import Random
 from typing import NamedTuple
 
 from raftkv.lab.chaos.checks.verdict import OPERATIONS, violation
-from raftkv.lab.chaos.clients.calls import Call, check_registers, history_lines, is_plainly_invalid
+from raftkv.lab.chaos.clients.calls import Call, check_registers, event_log, history_lines, is_plainly_invalid
 from raftkv.lab.chaos.clients.generators import Generator, Key, Mix, Request, Source
 from raftkv.lab.chaos.clients.traffic import (
     BACKOFF_SECONDS,
@@ -23,6 +23,7 @@ from raftkv.lab.chaos.clients.traffic import (
     together,
 )
 from raftkv.lab.chaos.errors import ChaosViolation
+from raftkv.lab.chaos.histories import check_events, finding_of
 from raftkv.lab.chaos.interface import System
 from raftkv.lab.chaos.options import RunOptions
 from raftkv.lab.chaos.record import Record
@@ -30,12 +31,10 @@ from raftkv.lab.checkers.elle.levels import STRICT
 from raftkv.lab.checkers.formats.records import RW_REGISTER
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.linearizability.models import CasRegister, Model
-from raftkv.lab.checkers.registry import report_text
-from raftkv.lab.checkers.report import CheckOptions, Report
+from raftkv.lab.checkers.report import Report
 from raftkv.lab.checkers.verdict import Validity, Verdict
 from raftkv.lab.workloads.port import CAS, Finding
 from raftkv.lab.workloads.record import MAX_CLIENTS
-from raftkv.lab.workloads.timing import times_of, with_times
 
 CLIENTS_PER_NODE, MIN_CLIENTS = 2, 6
 """The default number of clients. Half of them write, and most anomalies need several writers."""
@@ -179,15 +178,14 @@ class KeyedClients[C: Call](ABC):
             return check_registers(self.calls)
         if not self.calls:
             return Finding(model, Verdict(Validity.VALID, steps=0), operations=0)
-        lines, options = self._lines(), CheckOptions(custom=self.plan.model)
-        self._report = report_text("\n".join(lines), f"history-{model}.jsonl", options, model)
-        return Finding(model, with_times(self._report.examined.verdict, times_of(lines)), len(self.calls))
+        self._report = check_events(event_log(self.calls, self._header()), model, self.plan.model)
+        return finding_of(self._report)
 
     def conclude(self, record: Record) -> None:
         """Add the operations, the history, its findings, and the report that pictures it to the record."""
         record.operations = [call.for_report(self.plan.workload) for call in self.calls]
         if self.calls and self.plan.generator.model != "echo":  # ``history check`` has no such model
-            record.histories = {self.plan.generator.model: self._lines()}
+            record.histories = {self.plan.generator.model: history_lines(self.calls, self._header())}
         finding = self.check()
         # A script has no clients of its own.
         outcome_findings = self._check_outcomes(ended_early="stopped" in record.facts) if self.count else []
@@ -355,11 +353,11 @@ class KeyedClients[C: Call](ABC):
         elif call.f == "write" and call.written not in self.plan.mix.repeated:
             self._unknown_to_idle = call
 
-    def _lines(self) -> list[str]:
+    def _header(self) -> dict[str, object]:
         claim: dict[str, object] = {"consistency": self.plan.consistency} if self.plan.consistency else {}
         if self.plan.generator.model == RW_REGISTER:
             claim["writes_follow_reads"] = True  # as Maelstrom assumes
-        return history_lines(self.calls, {"model": self.plan.generator.model, **claim})
+        return {"model": self.plan.generator.model, **claim}
 
     def _check_outcomes(self, *, ended_early: bool) -> list[Finding]:
         """Check that each kind of operation has worked, and that enough operations have.

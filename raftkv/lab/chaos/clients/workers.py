@@ -1,7 +1,8 @@
 """The clients of a system with etcd's API. Each sends one operation at a time to its node."""
 
 import asyncio
-from collections.abc import Callable
+import json
+from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from functools import partial
 from random import Random
@@ -31,8 +32,6 @@ from raftkv.lab.workloads.port import (
     WrongAnswer,
 )
 from raftkv.lab.workloads.record import MAX_CLIENTS
-from raftkv.lab.workloads.timing import naming_clients
-from raftkv.text.values import plain
 
 MODEL = "answers"
 """Name of the check that every response matches its request."""
@@ -148,7 +147,7 @@ class Workers:
         changes, count = self.change_log(record), len(self.operations)
         record.operations = sorted(self.operations, key=lambda done: done.call)
         histories = self.workload.histories(changes)
-        record.histories = {model: naming_clients(lines) for model, lines in histories.items()}
+        record.histories = {model: _naming_clients(lines) for model, lines in histories.items()}
         record.findings[:0] = [
             *self.workload.check(changes),
             _finding(MODEL, "wrong answer", self.anomalies, count),
@@ -159,6 +158,12 @@ class Workers:
         """Return the node that a client should use now. Removed nodes are never chosen."""
         nodes = self.system.nodes
         return nodes[number % len(nodes)]
+
+
+def _naming_clients(lines: Sequence[str]) -> list[str]:
+    """Return a history with a header that lets ``history check`` name processes after their clients."""
+    header, *events = lines
+    return [json.dumps(json.loads(header) | {"process_stride": MAX_CLIENTS}), *events]
 
 
 def _finding(model: str, name: str, texts: list[str], count: int) -> Finding:
@@ -269,7 +274,7 @@ class _Worker:
         if outcome is Outcome.UNKNOWN and verb in STREAM_VERBS:
             outcome, error = Outcome.FAIL, error or "the stream did not open in time"
         ended = None if outcome is Outcome.UNKNOWN else self._workers.clock()
-        answer = self._client.answer() if outcome is Outcome.OK else None
+        answer = self._client.answer() if outcome is Outcome.OK else ""
         done = ClientOperation(
             call=begun,
             returned=ended,
@@ -279,7 +284,7 @@ class _Worker:
             words=" ".join(words),
             outcome=outcome.value,
             error=error[:MAX_ANSWER_CHARS],
-            answer="" if answer is None else plain(answer)[:MAX_ANSWER_CHARS],
+            answer=answer[:MAX_ANSWER_CHARS],
         )
         self._workers.operations.append(done)
         if outcome is Outcome.OK:

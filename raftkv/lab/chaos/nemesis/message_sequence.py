@@ -12,6 +12,7 @@ from typing import NamedTuple
 from raftkv.lab import partitions
 from raftkv.lab.chaos.clients.traffic import IDLE_SECONDS, Work
 from raftkv.lab.chaos.errors import NotApplicable
+from raftkv.lab.chaos.fault_log import FaultLog
 from raftkv.lab.chaos.interface import BETWEEN_SIDES, Effect
 from raftkv.lab.chaos.nemesis.sequence import REQUEST_SECONDS, FaultSequence, Stalled
 from raftkv.lab.chaos.nemesis.steps import Purpose, Step
@@ -265,14 +266,8 @@ class MessageSequence(FaultSequence):
         self._cut(links, [node for side in sides for node in side], detail)
 
     def _deliver_again(self, messages: Sequence[Message]) -> None:
-        if "links" in self._groups and messages:
-            receivers = sorted({one.dest for one in messages})
-            types = Counter(printable(_type(one).encode(errors="replace")) or "untyped" for one in messages)
-            listed = ", ".join(f"{count} {name:.40}" for name, count in types.most_common(MAX_LISTED_TYPES))
-            detail = f"old messages are delivered again to {', '.join(receivers)} ({listed})"
-            entry = self._log.begin("links-step", "links", receivers, detail)
-            self._system.duplicate((one.src, one) for one in messages)
-            self._log.end(entry, lambda: [Effect("messages duplicated", len(messages))])
+        if "links" in self._groups:
+            deliver_again(self._system, self._log, [(one.src, one) for one in messages])
 
     # ---------------------------------------------------------------- events
 
@@ -313,6 +308,20 @@ class MessageSequence(FaultSequence):
         if self._triggers and self._triggers[0].matches(message):
             self._triggers.popleft().action(sender)
         return True
+
+
+def deliver_again(network: MessageNetwork, log: FaultLog, copies: Sequence[tuple[str, Message]]) -> None:
+    """Deliver copies of old messages, each with its sender, and record that as a fault."""
+    if not copies:
+        return
+    messages = [message for _sender, message in copies]
+    receivers = sorted({one.dest for one in messages})
+    types = Counter(printable(_type(one).encode(errors="replace")) or "untyped" for one in messages)
+    listed = ", ".join(f"{count} {name:.40}" for name, count in types.most_common(MAX_LISTED_TYPES))
+    detail = f"old messages are delivered again to {', '.join(receivers)} ({listed})"
+    entry = log.begin("links-step", "links", receivers, detail)
+    network.duplicate(copies)
+    log.end(entry, lambda: [Effect("messages duplicated", len(messages))])
 
 
 def _type(message: Message) -> str:

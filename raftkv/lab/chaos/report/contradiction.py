@@ -4,8 +4,7 @@ A remark states only what those requests show. It names no anomaly, which the wh
 """
 
 from collections import Counter
-from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
-from functools import partial
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from itertools import pairwise, takewhile
 from typing import NamedTuple
 
@@ -27,8 +26,6 @@ MAX_WRITES = 3
 MAX_TRANSACTIONS = 4
 """The transactions in a story, beside the wrong one. The evidence below the story has whole cycles."""
 
-Duration = Callable[[Operation], float]
-
 
 class Contradiction(NamedTuple):
     """The ``others`` that a wrong answer contradicts. ``remark`` continues the sentence on that answer.
@@ -41,13 +38,13 @@ class Contradiction(NamedTuple):
     cited: Cited = {}
 
 
-def contradiction(records: Records, model: str, prefix: Prefix, times: Sequence[float]) -> Contradiction:
-    """Return what the last reply of an invalid prefix contradicts. ``times`` are those of the events."""
-    wrong, duration = prefix.last, partial(_duration, times)
+def contradiction(records: Records, model: str, prefix: Prefix) -> Contradiction:
+    """Return what the last reply of an invalid prefix contradicts."""
+    wrong = prefix.last
     on_key = next(part for part in records.by_key().values() if wrong in part)
     history = [one for one in on_key if one.call <= returned(wrong) and one is not wrong]
     if model == Mutex.name:
-        return _of_lock(wrong, history, duration)
+        return _of_lock(wrong, history)
     if model == BANK:
         return _of_bank(wrong, history, prefix.verdict.anomalies)
     anomaly = smallest_first(prefix.verdict.anomalies)[0]
@@ -55,13 +52,13 @@ def contradiction(records: Records, model: str, prefix: Prefix, times: Sequence[
     if model == SET:
         return _of_set(wrong, history, named)
     if model == COUNTER:
-        return _of_counter(wrong, history, named, duration)
+        return _of_counter(wrong, history, named)
     return _of_transactions(wrong, history, named, anomaly)
 
 
-def _duration(times: Sequence[float], operation: Operation) -> float:
+def _duration(operation: Operation) -> float:
     """Return the seconds until a reply. A slow request is the likeliest to be repeated, or wrongly failed."""
-    return 0.0 if operation.returned is None else times[int(operation.returned)] - times[int(operation.call)]
+    return 0.0 if operation.returned is None else operation.returned - operation.call
 
 
 def _is_ok(operation: Operation) -> bool:
@@ -82,7 +79,7 @@ def _since_last_read(
     return last_read, [one for one in writes if not last_read or returned(one) > last_read[0].call]
 
 
-def _of_lock(wrong: Operation, history: Sequence[Operation], duration: Duration) -> Contradiction:
+def _of_lock(wrong: Operation, history: Sequence[Operation]) -> Contradiction:
     """Tell the last two acquires or releases in a row, and their clients' attempts at the missing step."""
     changes = [*_succeeded_before(returned(wrong), history), wrong]
     repeats = [pair for pair in pairwise(changes) if pair[0].name == pair[1].name]
@@ -98,7 +95,7 @@ def _of_lock(wrong: Operation, history: Sequence[Operation], duration: Duration)
         attempts = [
             one for one in takewhile(lambda one: not _is_ok(one), outwards) if one.name != change.name
         ]
-        told += sorted(attempts, key=duration)[-1:]
+        told += sorted(attempts, key=_duration)[-1:]
     remark = f", but by the other answers it was {'held' if wrong.name == 'acquire' else 'free'}"
     return Contradiction([one for one in told if one is not wrong], remark)
 
@@ -135,9 +132,7 @@ def _of_set(wrong: Operation, history: Sequence[Operation], named: Sequence[Oper
     return Contradiction([*named, *(adds[one] for one in cited if one in adds)], cited={None: cited})
 
 
-def _of_counter(
-    wrong: Operation, history: Sequence[Operation], named: Sequence[Operation], duration: Duration
-) -> Contradiction:
+def _of_counter(wrong: Operation, history: Sequence[Operation], named: Sequence[Operation]) -> Contradiction:
     """Tell the last right read, and the adds since then that may be missing, or be counted too often."""
     history = [one for one in history if one.name == "read" or _sum_of([one])]  # an add of 0 shows nothing
     last_read, recent = _since_last_read(wrong, history)
@@ -151,7 +146,7 @@ def _of_counter(
         remark = f", but the acknowledged adds sum to {acknowledged}"
         remark += f", and the indeterminate ones to {_sum_of(unknown)}" if unknown else ""
         return Contradiction(
-            [*last_read, *sorted(fitting, key=duration)[-MAX_WRITES:], *unknown[-2:]], remark
+            [*last_read, *sorted(fitting, key=_duration)[-MAX_WRITES:], *unknown[-2:]], remark
         )
     told = [one for one in certain if one in recent][-MAX_WRITES:] or certain[-1:]
     if value < low:
@@ -181,7 +176,7 @@ def _of_transactions(
     assert isinstance(anomaly, TransactionAnomaly)
     cited = anomaly.cited
     # A stale read of a register may only fix the order of two writes. The cycle then lacks the missed one.
-    is_in_cycle = any(one.call == wrong.call for one in anomaly.operations)
+    is_in_cycle = any(one.identity == wrong.identity for one in anomaly.operations)
     told_verbs = ("append",) if is_in_cycle else ("append", "w")
     writers, told_writers = {}, []
     for one in [*history, wrong]:
@@ -190,7 +185,7 @@ def _of_transactions(
                 writers[key, element] = one
                 told_writers += [one] if verb in told_verbs and one is not wrong else []
     if len(named) > MAX_TRANSACTIONS:  # keep the part of the cycle around the wrong transaction
-        at = next((at for at, one in enumerate(anomaly.operations) if one.call == wrong.call), 0)
+        at = next((at for at, one in enumerate(anomaly.operations) if one.identity == wrong.identity), 0)
         named = [named[(at + step) % len(named)] for step in range(-1, MAX_TRANSACTIONS - 1)]
     told = list(dict.fromkeys([*named, *told_writers]))[:MAX_TRANSACTIONS]
     if not _is_ok(wrong):
@@ -203,8 +198,8 @@ def _of_transactions(
         remarks = [f"two transactions read the same value of {key_name(key)} and changed it" for key in cited]
     elif anomaly.name in ("internal", "future-read"):  # these are about the wrong transaction alone
         remarks = [anomaly.text.splitlines()[-1].replace("T1", "it", 1)]
-    evidence = {one.call for one in anomaly.evidence} if isinstance(anomaly, CycleAnomaly) else ()
-    told += [one for one in history if one.call in evidence and one not in told]
+    evidence = {one.identity for one in anomaly.evidence} if isinstance(anomaly, CycleAnomaly) else ()
+    told += [one for one in history if one.identity in evidence and one not in told]
     return Contradiction(told[:MAX_TRANSACTIONS], f"; {remarks[0]}" if remarks else "", cited)
 
 

@@ -16,6 +16,7 @@ from raftkv.lab.chaos.report.run_dir import DIAGRAM, HISTORY, MESSAGES
 from raftkv.lab.chaos.report.story import step_lines
 from raftkv.lab.chaos.report.wording import (
     FAILED_OPERATIONS,
+    Violation,
     anomaly_texts,
     check_sentence,
     check_title,
@@ -84,9 +85,9 @@ def document(record: Record, directory: Path) -> dict[str, Any]:
     context = None
     named: Sequence[Operation] = ()
     if violation := shown_violation(record):
-        finding, named = violation
+        named = violation.operations
         story = record.symptom if record.symptom and record.symptom.operations else None
-        context = violation_context(record.operations, finding, named, story)
+        context = violation_context(record.operations, violation, story)
     remarks = [*reasons(record), *other_notes(record)]
     if facts["workload"] in NOTES:
         remarks.append(NOTES[facts["workload"]])
@@ -308,18 +309,18 @@ def _role(node: NodeState) -> str:
 
 def violation_context(
     operations: Sequence[ClientOperation],
-    finding: Finding,
-    named: tuple[Operation, ...],
+    violation: Violation,
     story: Symptom | None = None,
 ) -> dict[str, Any]:
-    """Return the client operations around those that a finding names. A story has its wrong one last."""
+    """Return the client operations around those that show a violation."""
+    finding, named, blamed = violation
     calls = [one.call for one in named]
     ends = [one.returned for one in named if one.returned is not None and one.returned < float("inf")]
     begin, end = min(calls) - CONTEXT_SECONDS, max([*calls, *ends]) + CONTEXT_SECONDS
     around = [one for one in operations if one.call <= end and (one.returned or one.call) >= begin]
     last_call = max(calls)
-    requests = [request_of(operations, one) for one in named[:MAX_OPERATIONS]]
-    cited, wrong = set(requests), set(requests[-1:] if story else requests)
+    cited = {request_of(operations, one) for one in named[:MAX_OPERATIONS]}
+    wrong = request_of(operations, blamed) if blamed else None
     near = sorted(around, key=lambda one: (one not in cited, abs(one.call - last_call)))
     near = sorted(near[:MAX_OPERATIONS], key=lambda one: one.call)  # the named ones, and the closest others
     clients = {client_name(one.process) for one in near}
@@ -339,7 +340,7 @@ def violation_context(
         "end": round(end, 6),
         "rows": rows,
         "operations": [
-            _near(one, rows, transactions.get(one), is_wrong=one in wrong) | {"named": one in cited}
+            _near(one, rows, transactions.get(one), is_wrong=one == wrong) | {"named": one in cited}
             for one in near
         ],
     }

@@ -26,7 +26,14 @@ MAX_STEPS = 4
 MAX_LINE_CHARS = 100
 """Events of the same tenth of a second share a line up to this length."""
 
-REPEATING_KINDS = ("links-step", "links-duplicating", "links-reordering")
+UNRELIABLE = "unreliable-network"
+"""The kind of fault with which a script does all that can happen to messages at once."""
+
+_HAPPENS_TO_MESSAGES = {
+    "links-duplicating": "are delivered again",
+    "links-reordering": "arrive after later ones",
+    UNRELIABLE: "are lost, delayed, delivered again or reordered",
+}
 
 
 class _Topic(Enum):
@@ -144,8 +151,7 @@ def _fault_events(fault: FaultRecord, faults: Sequence[FaultRecord], end: float)
         yield _Event(fault.begun, f"{fault.kind}: {fault.detail}", _Topic.RESTART)
     elif fault.kind == "links-step":
         yield _Event(fault.begun, fault.detail, _Topic.REPEAT)
-    elif fault.kind in REPEATING_KINDS:
-        what = "are delivered again" if fault.kind == "links-duplicating" else "arrive after later ones"
+    elif what := _HAPPENS_TO_MESSAGES.get(fault.kind):
         yield _Event(fault.begun, f"until {fault.ended:.1f} s, some messages {what}", _Topic.LINKS)
     if ending and fault.ended <= end and fault.error != UNFINISHED:
         yield _Event(fault.ended, ending, _Topic.RECOVERY)

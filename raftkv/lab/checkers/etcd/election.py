@@ -37,7 +37,8 @@ from raftkv.lab.checkers.etcd.queues import Queue, queues_of
 from raftkv.lab.checkers.etcd.revision_times import Answered, RevisionTimes, revision_of
 from raftkv.lab.checkers.history import NEVER, Change, Operation, Outcome, returned
 from raftkv.lab.checkers.values import Many, Maybe, Shapes
-from raftkv.lab.checkers.verdict import Findings, Verdict, as_display, describe, output_of
+from raftkv.lab.checkers.verdict import Findings, Verdict, output_of
+from raftkv.lab.checkers.words import as_display, describe
 
 LEADER = (bytes, int, int, bytes)
 
@@ -136,7 +137,8 @@ class _Check:
         """Check that reads at one revision agree, and that no read has an older leader than one before it."""
         for one, other in pairwise(self._reads):
             if revision_of(one.operation) == revision_of(other.operation) and one.token != other.token:
-                text = f"at one revision: {describe(one.operation)}; {describe(other.operation)}"
+                answers = f"{describe(one.operation)}\n{describe(other.operation)}"
+                text = f"two reads at one revision found different leaders, so one is wrong\n{answers}"
                 self.findings.add("two-leaders", text, one.operation, other.operation)
         # The reads are in revision order. Compare each with the newest leader among those before it.
         highest_so_far = accumulate(self._reads, _higher)
@@ -145,8 +147,8 @@ class _Check:
 
     def _backwards(self, before: Observation, one: Observation) -> None:
         if one.token and one.token < before.floor:
-            text = f"{describe(before.operation)}; then an older one led: {describe(one.operation)}"
-            self.findings.add("backwards", text, before.operation, one.operation)
+            sentence = f"token {one.token} led, although its leadership was already over"
+            self.findings.blame("backwards", one.operation, sentence, before.operation)
 
     def by_time(self) -> None:
         """Check that leaders do not go backwards in real time, and that no token won two campaigns."""
@@ -157,8 +159,8 @@ class _Check:
                 self._backwards(before, one)
         for campaign, other in pairwise(sorted(self._campaigns, key=_token)):
             if _token(campaign) == _token(other):
-                text = f"two were elected by one key: {describe(campaign)}; {describe(other)}"
-                self.findings.add("two-leaders", text, campaign, other)
+                first, second = sorted((campaign, other), key=returned)
+                self.findings.blame("two-leaders", second, "a second campaign won with the same token", first)
 
     def _before(self, time: float) -> Observation | None:
         """Return the observation with the highest floor among those that returned before ``time``."""
@@ -179,8 +181,10 @@ class _Check:
             by_time = self._before(proclaim.call)
             for newer in (by_time, by_revision):
                 if newer is not None and newer.floor > _token(proclaim):
-                    text = f"{describe(proclaim)} took effect after {describe(newer.operation)}"
-                    self.findings.add("deposed", text, newer.operation, proclaim)
+                    sentence = (
+                        f"a proclamation took effect after token {_token(proclaim)} had stopped leading"
+                    )
+                    self.findings.blame("deposed", proclaim, sentence, newer.operation)
 
     def observers(self) -> None:
         """Check that no observe stream goes back to an older leader or value."""
@@ -194,7 +198,7 @@ class _Check:
                         f"came after leader {previous_token} of revision {previous_revision} "
                         "in an observer's stream"
                     )
-                    self.findings.add("backwards", text, stream)
+                    self.findings.blame("backwards", stream, text)
 
     # ---------------------------------------------------------------- checks against the change log
 
@@ -214,8 +218,9 @@ class _Check:
             has_leader = waiting and waiting[0].token <= revision  # its key had been created
             true_token = waiting[0].token if has_leader else 0
             if read.token != true_token:
-                text = f"{describe(read.operation)}, but in the change log {true_token or 'nobody'} led then"
-                self.findings.add("wrong", text, read.operation)
+                leader = f"token {true_token}" if true_token else "nobody"
+                sentence = f"a read differs from the change log, in which {leader} led at revision {revision}"
+                self.findings.blame("wrong", read.operation, sentence)
 
     def _elected(self, campaign: Operation, queue: Queue, times: RevisionTimes) -> None:
         """Check that a candidate's key reached the front of the queue before its campaign returned.
@@ -231,12 +236,13 @@ class _Check:
         later = times.not_reached(returned(campaign))
         returned_too_early = later is not None and later.revision < front
         if candidate.until <= front and candidate.until != NEVER:
-            text = f"its key was gone at {candidate.until}, before it was at the front: {describe(campaign)}"
-            self.findings.add("ghost", text, campaign)
+            sentence = f"a campaign won, but its key was gone at revision {candidate.until}, before its turn"
+            self.findings.blame("ghost", campaign, sentence)
         elif front == NEVER or returned_too_early:
             proof = () if later is None else (later.operation,)
-            text = f"an older candidate's key was there until {front}: {describe(campaign)}"
-            self.findings.add("two-leaders", text, campaign, *proof)
+            until = "the end" if front == NEVER else f"revision {front}"
+            sentence = f"a campaign won, but an older candidate's key was there until {until}"
+            self.findings.blame("two-leaders", campaign, sentence, *proof)
 
 
 def _winner(campaign: Operation) -> Observation:
@@ -322,10 +328,11 @@ class Values:
         if change is None:
             logged = "nothing"
         elif change.value != value or not _has_token(change, token):
-            logged = f"{as_display(change.value)!r}, created at {change.create_revision}"
+            logged = f"{as_display(change.value)!r}, created at revision {change.create_revision}"
         else:
             return
-        self._findings.add("value", f"the change log has {logged} at {revision}: {describe(read)}", read)
+        sentence = f"a leader's value differs from the change log, which at revision {revision} has {logged}"
+        self._findings.blame("value", read, sentence)
 
     def _check_proclaimed(self, read: Operation, leader: _Leader) -> None:
         """Check that the value was proclaimed, or is the value of the leader's campaign."""
@@ -342,7 +349,7 @@ class Values:
             )
         if not proclaimed:
             text = f"{as_display(value)!r} was not proclaimed by leader {token} in revision {revision}"
-            self._findings.add("value", f"{text}: {describe(read)}", campaign, read)
+            self._findings.blame("value", read, text, campaign)
 
     def _check_not_stale(self, read: Operation, leader: _Leader) -> None:
         """Check that a linearizable read is not older than a proclamation that returned before it."""
@@ -352,7 +359,8 @@ class Values:
         count = bisect_left(proclaims, read.call, key=returned)
         newest = self._newest_until[token][count - 1] if count else None
         if newest is not None and revision_of(newest) > mod_revision:
-            self._findings.add("stale", f"{describe(read)} after {describe(newest)}", newest, read)
+            sentence = "a read returned an old value, although a newer one had been proclaimed"
+            self._findings.blame("stale", read, sentence, newest)
 
     def _check_not_lost(self, change_log: ElectionIndex) -> None:
         """Find acknowledged campaigns and proclamations that the change log lacks."""
@@ -368,12 +376,12 @@ class Values:
             if change is None:
                 self._lost(proclaim)
             elif not _has_token(change, _token(proclaim)):
-                text = f"the key belonged to leader {change.create_revision}: {describe(proclaim)}"
-                self._findings.add("deposed", text, proclaim)
+                sentence = f"a proclamation changed the key of another leader, token {change.create_revision}"
+                self._findings.blame("deposed", proclaim, sentence)
 
     def _lost(self, operation: Operation) -> None:
-        text = f"the change log has no such change: {describe(operation)}"
-        self._findings.add("lost", text, operation)
+        sentence = f"a {operation.name} was acknowledged, but the change log has no such change"
+        self._findings.blame("lost", operation, sentence)
 
 
 def _succeeded(operation: Operation, name: str) -> bool:

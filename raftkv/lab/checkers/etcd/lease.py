@@ -41,7 +41,8 @@ from typing import NamedTuple
 from raftkv.lab.checkers.etcd.revision_times import Answered, RevisionTimes, revision_of
 from raftkv.lab.checkers.history import NEVER, Change, HistoryError, Operation, Outcome, returned
 from raftkv.lab.checkers.values import Maybe, Shapes
-from raftkv.lab.checkers.verdict import Findings, Verdict, as_display, describe, output_of
+from raftkv.lab.checkers.verdict import Findings, Verdict, output_of
+from raftkv.lab.checkers.words import as_display
 
 LEASE_SHAPES: Shapes = {
     "grant": ((int, int), (int, int)),
@@ -328,8 +329,8 @@ class _Check:
             if one.call > returned(end):
                 # The anomaly is named after the kind of operation that saw the lease.
                 name = {"timetolive": "stale", "get": "undead"}.get(one.name, "revived")
-                text = f"lease {lease} had ended ({describe(end)}), but existed later ({describe(one)})"
-                self.findings.add(name, text, end, one)
+                sentence = f"a {one.name} found lease {lease}, although that lease had already ended"
+                self.findings.blame(name, one, sentence, end)
 
     def expires(self, lease: int, seen: LeaseOperations) -> None:
         """Find operations that saw a lease after it must have expired.
@@ -342,8 +343,8 @@ class _Check:
         for one in seen.alive:
             deadline = max(seen.deadline(one.call), self._run.quiet_from + seen.ttl) + self._run.grace
             if one.call > deadline:
-                text = f"lease {lease} of {seen.ttl} s was still there at {one.call:.3f} ({describe(one)})"
-                self.findings.add("eternal", f"{text}, it had to be gone by {deadline:.3f}", one)
+                sentence = f"a {one.name} found lease {lease}, which had to be gone by {deadline:.3f} s"
+                self.findings.blame("eternal", one, sentence)
 
     def never_grows(self, lease: int, seen: LeaseOperations) -> None:
         """Check that the remaining TTL never exceeds the granted one, and grows only for a reason.
@@ -356,8 +357,7 @@ class _Check:
         for one in queries:
             _, left, granted = output_of(one)
             if left > granted + self._run.grace:
-                text = f"lease {lease} of {granted} s had {left} s left ({describe(one)})"
-                self.findings.add("grows", text, one)
+                self.findings.blame("grows", one, f"lease {lease} of {granted} s had {left} s left")
         for one, other in pairwise(queries):
             _revision, before, _granted = output_of(one)
             _revision, left, granted = output_of(other)
@@ -370,7 +370,7 @@ class _Check:
             )
             if not any(in_between):
                 text = f"lease {lease} had {before} s left and then {left} s, and nobody had renewed it"
-                self.findings.add("grows", text, one, other)
+                self.findings.blame("grows", other, text, one)
 
     def reads_are_not_early(self) -> None:
         """Find keys that disappeared before their lease could expire.
@@ -387,12 +387,14 @@ class _Check:
             if put.name != "put" or put.outcome is not Outcome.OK or returned(put) >= read.call:
                 continue
             if lease_of(put) and found(put):
-                self._early(lease_of(put), read, f"a read did not find {as_display(read.key)!r}")
+                what = f"a read did not find {as_display(read.key)!r}"
+                self._early(lease_of(put), read, what, is_proof_wrong=True)
 
-    def _early(self, lease: int, proof: Operation, what: str) -> None:
+    def _early(self, lease: int, proof: Operation, what: str, *, is_proof_wrong: bool) -> None:
         """Report that a lease's key was deleted before the lease could have expired, unless it was revoked.
 
-        The deletion had happened by the time ``proof`` returned. ``what`` describes it for the message.
+        The deletion had happened by the time ``proof`` returned. ``what`` describes it for the message. If
+        that answer only dates the deletion, the wrong one is the promise of the last grant or keepalive.
         """
         seen = self.leases.get(lease)
         if seen is None or seen.refreshed_by is None:
@@ -402,9 +404,10 @@ class _Check:
             return
         if any(one.call <= returned(proof) and self._may_end(one) for one in seen.revokes):
             return
-        text = f"{what} by {returned(proof):.3f}, but lease {lease} could not run out before"
-        because = f"{seen.not_before:.3f} ({describe(seen.refreshed_by)})"
-        self.findings.add("early", f"{text} {because}", seen.refreshed_by, proof)
+        promise = f"a {seen.refreshed_by.name} had promised lease {lease} until {seen.not_before:.3f} s"
+        sentence = f"{what} by {returned(proof):.3f} s, but {promise}"
+        wrong, other = (proof, seen.refreshed_by) if is_proof_wrong else (seen.refreshed_by, proof)
+        self.findings.blame("early", wrong, sentence, other)
 
     @staticmethod
     def _may_end(revoke: Operation) -> bool:
@@ -420,7 +423,8 @@ class _Check:
         for change in attachments.late:
             text = f"lease {change.lease} ended at revision {attachments.ended[change.lease]}, and"
             self.findings.add(
-                "revived", f"{text} {as_display(change.key)!r} was attached to it at {change.revision}"
+                "revived",
+                f"{text} {as_display(change.key)!r} was attached to it at revision {change.revision}",
             )
         for lease, of_lease in attachments.of.items():
             for attachment in of_lease:
@@ -436,8 +440,10 @@ class _Check:
                 continue
             lease = lease_of(one)
             if lease in attachments.ended and revision_of(one) >= attachments.ended[lease]:
-                text = f"lease {lease} ended at revision {attachments.ended[lease]}, and then {describe(one)}"
-                self.findings.add("undead", text, one)
+                sentence = (
+                    f"a get found lease {lease}, which had ended at revision {attachments.ended[lease]}"
+                )
+                self.findings.blame("undead", one, sentence)
 
     def _may_be_by_client(self, deletion: Change) -> bool:
         """Return whether a client's delete, acknowledged or indeterminate, may explain a deletion."""
@@ -460,7 +466,7 @@ class _Check:
         # The first response with this revision or a later one shows by when the keys were deleted.
         proof = self._times.reached(end.revision)
         if proof is not None:
-            self._early(end.lease, proof, f"revision {end.revision} had deleted {keys}")
+            self._early(end.lease, proof, f"revision {end.revision} had deleted {keys}", is_proof_wrong=False)
 
     def _attachment(self, lease: int, attachment: Attachment) -> None:
         """Check that a key was not attached at or after a revoke of its lease, and did not stay forever."""
@@ -473,11 +479,11 @@ class _Check:
                 continue
             revision = revision_of(one)
             if attachment.first <= revision < attachment.until:
-                text = f"lease {lease} was revoked by revision {revision}, but {key!r} existed"
-                self.findings.add("revoke", text, one)
+                text = f"lease {lease} was revoked by revision {revision}, but {key!r} still existed"
+                self.findings.blame("revoke", one, text)
             elif attachment.first > revision:
-                text = f"lease {lease} was revoked by revision {revision}, and {key!r} attached at"
-                self.findings.add("revived", f"{text} {attachment.first}", one)
+                text = f"lease {lease} was revoked by revision {revision}, but {key!r} was attached to it"
+                self.findings.add("revived", f"{text} at revision {attachment.first}", one)
         if attachment.until == NEVER and self._run.quiet_from is not None:
             self._outlives(lease, seen, attachment)
 
@@ -490,8 +496,8 @@ class _Check:
         ended = self._ended
         deadline = max(seen.deadline(call=NEVER), (self._run.quiet_from or 0) + seen.ttl) + self._run.grace
         if ended > deadline:
-            text = f"{as_display(attachment.key)!r} of lease {lease} existed at the end, at {ended:.3f}"
-            self.findings.add("eternal", f"{text}, it had to be gone by {deadline:.3f}")
+            text = f"{as_display(attachment.key)!r} of lease {lease} existed at the end, at {ended:.3f} s"
+            self.findings.add("eternal", f"{text}, but had to be gone by {deadline:.3f} s")
 
     def _puts(self, changes: Sequence[Change]) -> None:
         """Check that the change log has each acknowledged put at the revision of its response."""
@@ -505,7 +511,7 @@ class _Check:
                 what = f"it is {as_display(change.value)!r} with lease {change.lease}"
             else:
                 continue
-            self.findings.add("lost", f"{describe(put)} was acknowledged, but in the change log {what}", put)
+            self.findings.blame("lost", put, f"a put was acknowledged, but in the change log {what}")
 
     def _reads(self, changes: Sequence[Change]) -> None:
         """Compare each read with the key's state at the revision of its response."""
@@ -520,8 +526,8 @@ class _Check:
                 there = "nothing"
                 if logged is not None:
                     value, mod_revision, lease = logged
-                    there = f"{as_display(value)!r} of {mod_revision} with lease {lease}"
-                self.findings.add("wrong", f"{describe(read)}, but the change log has {there}", read)
+                    there = f"{as_display(value)!r} since revision {mod_revision}, with lease {lease}"
+                self.findings.blame("wrong", read, f"a get differs from the change log, which has {there}")
 
     def _acknowledged(self) -> Iterator[Operation]:
         return (one for one in self._answered if one.name == "put" and found(one))

@@ -46,7 +46,8 @@ from raftkv.lab.checkers.etcd.queues import Queue, queues_of
 from raftkv.lab.checkers.etcd.revision_times import revision_of
 from raftkv.lab.checkers.history import NEVER, Change, Operation, Outcome, returned
 from raftkv.lab.checkers.values import Shapes
-from raftkv.lab.checkers.verdict import Anomaly, Findings, Verdict, as_display, describe, output_of
+from raftkv.lab.checkers.verdict import Anomaly, Findings, Verdict, output_of
+from raftkv.lab.checkers.words import as_display, describe
 
 LOCK_SHAPES: Shapes = {
     "acquire": ((bytes,), (int, bytes, int)),
@@ -166,15 +167,10 @@ class _Check:
         previous: Operation | None = None
         for one in sorted(acquired, key=_token):
             if previous is not None and _token(previous) == _token(one):
-                self.findings.add(
-                    "token",
-                    f"two holders have one token: {describe(previous)}; {describe(one)}",
-                    previous,
-                    one,
-                )
+                first, second = sorted((previous, one), key=returned)
+                self.findings.blame("token", second, "a second holder got the same token", first)
             if latest is not None and returned(one) < latest.call:
-                text = f"a later holder has a lower token: {describe(one)}; {describe(latest)}"
-                self.findings.add("token", text, one, latest)
+                self.findings.blame("token", latest, "a later holder got a lower token", one)
             previous = one
             if latest is None or one.call > latest.call:
                 latest = one
@@ -191,14 +187,15 @@ class _Check:
             if candidate is None or candidate.key != key:
                 self._ghost(one, key, "never there")
             elif candidate.until <= revision:
-                self._ghost(one, key, f"gone at {candidate.until}")
+                self._ghost(one, key, f"gone at revision {candidate.until}")
             elif queue.front_from(token) > revision:
-                text = f"an older key was there until {queue.front_from(token)}: {describe(one)}"
-                self.findings.add("exclusion", text, one)
+                sentence = f"a client got the lock at revision {revision}, while an older key was there"
+                self.findings.blame("exclusion", one, sentence)
 
     def _ghost(self, acquire: Operation, key: bytes, state: str) -> None:
-        text = f"{as_display(key)!r} was {state}, and its owner got the lock: {describe(acquire)}"
-        self.findings.add("ghost", text, acquire)
+        self.findings.blame(
+            "ghost", acquire, f"a client got the lock, but its key {as_display(key)!r} was {state}"
+        )
 
     def fencing(self, updates: Sequence[Operation], acquired: Sequence[Operation]) -> None:
         """Find fenced updates that succeeded after another client got the lock."""
@@ -208,9 +205,8 @@ class _Check:
             if newest is None or _token(update) > _token(newest):
                 newest = update
             elif _token(update) < _token(newest):
-                self.findings.add(
-                    "fencing", f"{describe(update)} came after {describe(newest)}", newest, update
-                )
+                sentence = "an update succeeded after one with a higher token"
+                self.findings.blame("fencing", update, sentence, newest)
         # In real time: no update may be called after an acquire with a higher token has returned.
         by_return = sorted(acquired, key=returned)
         highest_so_far = list(accumulate(by_return, partial(max, key=_token)))
@@ -218,8 +214,8 @@ class _Check:
             count = bisect_left(by_return, update.call, key=returned)
             holder = highest_so_far[count - 1] if count else None
             if holder is not None and _token(holder) > _token(update):
-                text = f"{describe(update)} succeeded after {describe(holder)}"
-                self.findings.add("fencing", text, holder, update)
+                sentence = "an update succeeded after another client had got the lock"
+                self.findings.blame("fencing", update, sentence, holder)
 
     def guarded(self, updates: Sequence[Operation], queue: Queue) -> None:
         """Find fenced updates that succeeded at a revision at which their holder's lock key did not exist.
@@ -229,7 +225,8 @@ class _Check:
         for one in updates:
             revision, candidate = revision_of(one), queue.candidate(_token(one))
             if candidate is None or not candidate.token < revision < candidate.until:
-                self.findings.add("fencing", f"there was no lock key at {revision} for {describe(one)}", one)
+                sentence = f"an update succeeded at revision {revision}, when its lock key did not exist"
+                self.findings.blame("fencing", one, sentence)
 
     def overlap(self, operations: Sequence[Operation], acquired: Sequence[Operation]) -> None:
         """Find two clients that believed that they held the lock at the same time."""
@@ -238,8 +235,7 @@ class _Check:
         for one in sorted(acquired, key=returned):
             if longest is not None and returned(one) < ends[_token(longest)]:
                 text = "the second client got the lock while the first still believed that it held it"
-                text = f"{text}: {describe(longest)}; {describe(one)}"
-                self.findings.add("overlap", text, longest, one)
+                self.findings.add("overlap", f"{text}\n{describe(longest)}\n{describe(one)}", longest, one)
             if longest is None or ends[_token(one)] > ends[_token(longest)]:
                 longest = one
 
@@ -259,7 +255,8 @@ class _Check:
             if _succeeded(one):
                 revision = revision_of(one)
                 if changes is not None and (resource, value, revision) not in logged:
-                    self.findings.add("lost", f"the change log has no such change: {describe(one)}", one)
+                    sentence = "an update was acknowledged, but the change log has no such change"
+                    self.findings.blame("lost", one, sentence)
             elif writers[resource, value] == 1:  # a unique value shows whether, and when, it took effect
                 revision = revisions.get((resource, value), 0)
             else:
@@ -286,8 +283,10 @@ class _Check:
                     break
                 is_own_indeterminate = _token(other) == token and other.outcome is Outcome.UNKNOWN
                 if not is_own_indeterminate:
-                    text = f"{describe(update)} at {revision} overwrote {describe(other)} at {other_revision}"
-                    self.findings.add("lost-update", f"{text} without reading it", other, update)
+                    sentence = (
+                        f"the update at revision {revision} overwrote that at revision {other_revision}"
+                    )
+                    self.findings.blame("lost-update", update, f"{sentence} without reading it", other)
                     break
 
 

@@ -26,7 +26,8 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from raftkv.lab.checkers.history import Change, Operation
-from raftkv.lab.checkers.verdict import Findings, Verdict, as_display
+from raftkv.lab.checkers.verdict import Anomaly, Findings, Verdict, WrongAnswerAnomaly
+from raftkv.lab.checkers.words import as_display
 
 
 class WatchEvent(NamedTuple):
@@ -223,7 +224,8 @@ class _Check:
         where = (
             f"watch {self._stream.watch} of {describe_range(self._stream)} from revision {self._stream.start}"
         )
-        self._findings.add(name, f"{where}: {text}", *operations(self._stream))
+        watch = operations(self._stream)
+        self._findings.record((WrongAnswerAnomaly if watch else Anomaly)(name, f"{where}: {text}", watch))
 
     # ---------------------------------------------------------------- responses without events
 

@@ -42,7 +42,7 @@ class ClientEvent(NamedTuple):
     value: Any
     error: Any
     time: float | None
-    position: int | None = None
+    position: float | None = None
 
 
 @dataclass
@@ -91,9 +91,14 @@ def read_events(text: str, model: str, name: str) -> EventLog:
         raise HistoryError(name, "the file is empty")
     log = EventLog(name)
     try:
-        extras = _collect(log, _objects(log, text, model), mvcc=model == "mvcc-kv")
+        return add_events(log, _objects(log, text, model), model)
     except RecursionError:
         raise HistoryError(name, "values nest too deep") from None
+
+
+def add_events(log: EventLog, objects: Iterable[tuple[str, Any]], model: str) -> EventLog:
+    """Fill and return an empty log. Each event's object comes with its place. Raises ``HistoryError``."""
+    extras = _collect(log, objects, mvcc=model == "mvcc-kv")
     # The first place, if any, where the timestamps contradict the line order.
     log.disorder = _disorder(log)
     # With jepsen.independent, each value is a [key value] pair.

@@ -144,7 +144,13 @@ class Describe(Protocol):
 def write_events(
     operations: Sequence[Operation], header: dict[str, Any], describe: Describe
 ) -> Iterator[str]:
-    """Yield a header, and a line for each call and each completion, in real-time order.
+    """Yield a header, and a line for each call and each completion, in real-time order."""
+    yield _line({"format": FORMAT, **header})
+    yield from map(_line, event_objects(operations, describe))
+
+
+def event_objects(operations: Sequence[Operation], describe: Describe) -> Iterator[dict[str, Any]]:
+    """Yield the fields of each call and each completion, in real-time order.
 
     At equal times calls come before completions, so that operations which touch stay concurrent.
     ``_BackToBack`` handles the exception: a process that calls again at the instant of its last completion.
@@ -155,10 +161,9 @@ def write_events(
     for number in range(len(operations)):
         moments += [back_to_back.call(number), back_to_back.completion(number)]
     last = max((one.time for one in moments if one.time != _FOREVER), default=0)
-    yield _line({"format": FORMAT, **header})
     for index, one in enumerate(sorted(moments)):
         head = {"index": index, "time": min(one.time, last), "process": back_to_back.processes[one.number]}
-        yield _line(head | describe(operations[one.number], completed=one.completes))
+        yield head | describe(operations[one.number], completed=one.completes)
 
 
 class _Moment(NamedTuple):

@@ -17,7 +17,7 @@ n)``, ``("add", v)`` and ``("read",)``. Accounts are strings, and a bank's read 
 A read of null has the output None.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from raftkv.lab.checkers.formats.event_log import Order, read_events
@@ -40,6 +40,12 @@ class Records(NamedTuple):
     operations: list[Operation]
     header: dict[str, Any]
     keys: list[Any]
+
+    @staticmethod
+    def of(operations: Iterable[Operation], **header: Any) -> Records:
+        """Return a history of operations in any order. It has one set, counter or bank, if any."""
+        in_call_order = sorted(operations, key=lambda one: one.call)
+        return Records(in_call_order, header, [None] * len(in_call_order))
 
     def by_key(self) -> dict[Any, list[Operation]]:
         """Return the operations on each key. An empty history counts as that of one key."""

@@ -8,12 +8,11 @@ same verdict in the same number of steps on every machine.
 
 from collections.abc import Callable, Hashable, Sequence
 
-from raftkv.errors import RaftKvError
-from raftkv.lab.checkers.failed_operations import mention_failed, name_failed
-from raftkv.lab.checkers.history import Operation, Outcome, returned
+from raftkv.lab.checkers.failed_operations import failed_writers_clause
+from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.linearizability.analysis import Analysis, Refutation
 from raftkv.lab.checkers.linearizability.append_analysis import AppendAnalysis
-from raftkv.lab.checkers.linearizability.models import CasRegister, KvAppend, Model, Mutex
+from raftkv.lab.checkers.linearizability.models import CasRegister, KvAppend, Model
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv, possible_requests, puts_in
 from raftkv.lab.checkers.linearizability.register_analysis import RegisterAnalysis
 from raftkv.lab.checkers.linearizability.revisions import check_by_revision
@@ -54,55 +53,13 @@ def check(
     The verdict is ``UNKNOWN`` if ``max_steps`` are spent, or if ``deadline``, which is polled between
     portions of the search, returns true. ``by_revision=False`` uses only the search, which reaches the same
     verdict more slowly. Operations need not be sorted. A read of a value that no operation could have written
-    is found before the search, and takes no steps. If only an operation that is recorded as failed can
-    explain a violation, the reason says so, and names it unless the model is a lock.
+    is found before the search, and takes no steps. If only an operation that is recorded as failed can have
+    written it, the reason names that operation.
     """
     verdict = decide(history, model, max_steps, deadline, by_revision=by_revision)
     if verdict.validity is not Validity.INVALID or not verdict.refused:
         return verdict
-    clause = _failed_operations_clause(history, model, verdict, max_steps, deadline, by_revision=by_revision)
-    return verdict._replace(reason=verdict.reason + clause)
-
-
-def _failed_operations_clause(
-    history: Sequence[Operation],
-    model: Model,
-    verdict: Verdict,
-    max_steps: int,
-    deadline: Deadline | None,
-    *,
-    by_revision: bool,
-) -> str:
-    """Return a clause that names the failed operations whose effect would explain a violation, or "".
-
-    A recorder may have marked a write as failed although it took effect. So the part of the history with the
-    violation, such as one key, is checked again with some failed writes as indeterminate.
-    """
-    # Each new check gets a few times the steps of the first. A violation found without a search took none.
-    needed_search = verdict.steps > 0
-    budget = min(max_steps, GROWTH * (verdict.steps + FIRST_PORTION)) if needed_search else 0
-
-    def is_explained(changed: list[Operation]) -> bool:
-        """Return whether the violation is gone from ``changed``, where some failures are indeterminate."""
-        try:
-            again = decide(changed, model, budget, deadline, by_revision=by_revision)
-        except RaftKvError:  # a user's model need not understand a request that failed
-            return False
-        if needed_search or again.steps:
-            gets_past_the_violation = set(verdict.refused) <= set(again.placed)
-            return again.validity is Validity.VALID or gets_past_the_violation
-        # The violation was a read of a value that nobody wrote. It is gone if that read is not refused again.
-        return again.refused != verdict.refused
-
-    part = model.part(verdict.refused[0])
-    last_return = max(map(returned, verdict.refused))
-    failed = [one for one in history if one.outcome is Outcome.FAIL and model.part(one) == part]
-    suspects = [one for one in failed if one.call <= last_return and not model.observes(one)]
-    if not suspects:
-        return ""
-    others = [one for one in relevant(history, model) if model.part(one) == part]
-    clause = mention_failed if isinstance(model, Mutex) else name_failed
-    return clause([*others, *suspects], suspects, is_explained)
+    return verdict._replace(reason=verdict.reason + failed_writers_clause(history, model, verdict))
 
 
 def decide(

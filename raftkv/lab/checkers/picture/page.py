@@ -13,7 +13,7 @@ from raftkv.lab.checkers.picture.svg import BLUE, RED, box, figure, shortened, t
 from raftkv.lab.checkers.picture.timeline import PictureTimeline, label
 from raftkv.lab.checkers.prefixes import PREFIX_MODELS, of_wrong_answer
 from raftkv.lab.checkers.report import Report
-from raftkv.lab.checkers.verdict import Anomaly, Validity, smallest_first
+from raftkv.lab.checkers.verdict import Anomaly, Validity, blamed_by, smallest_first
 
 MAX_BARS = 1000
 """Operations in one timeline. Of a longer history, those nearest to the violation are drawn."""
@@ -192,7 +192,8 @@ def _context(history: Sequence[Operation], order: dict[Operation, int], wrong: S
 
 def anomaly_picture(anomaly: Anomaly, history: Sequence[Operation] = ()) -> str:
     """Return an anomaly's heading, picture and text, and the operations of ``history`` around it."""
-    return "".join(_anomaly(anomaly)) + _context(history, {}, anomaly.operations)
+    wrong = blamed_by(anomaly)
+    return "".join(_anomaly(anomaly)) + _context(history, {}, [wrong] if wrong else anomaly.operations)
 
 
 def _anomaly(anomaly: Anomaly) -> Iterator[str]:
@@ -205,9 +206,11 @@ def _anomaly(anomaly: Anomaly) -> Iterator[str]:
             yield text("p", shortened(f"T{number} is {words}", MAX_TEXT_CHARS))
         yield tag("details", text("summary", "As text"), text("pre", anomaly.text))
     else:
-        yield text("h2", anomaly.name)
+        wrong = blamed_by(anomaly)
+        sentence = shortened(anomaly.text.partition("\n")[0], limit=200)
+        yield text("h2", f"{anomaly.name}: {sentence}" if wrong else anomaly.name)
         if named := anomaly.operations[:MAX_BARS]:
-            timeline = PictureTimeline(named, order={}, wrong=named)
+            timeline = PictureTimeline(named, order={}, wrong=[wrong] if wrong else named)
             yield timeline.draw(f"The operations of the anomaly {anomaly.name}")
         is_proof = isinstance(anomaly, TransactionAnomaly)  # its conclusion comes last
         yield text("pre", anomaly.text if is_proof else shortened(anomaly.text, MAX_TEXT_CHARS))

@@ -21,23 +21,28 @@ from raftkv.lab.checkers.picture.svg import (
     width_of,
 )
 from raftkv.lab.checkers.values import show, show_name
+from raftkv.lab.checkers.words import answer_words, request_words
 
 ROW, BAR, STEP = 42, 22, 12
 """Pixels: the height of a row and of a bar, and the least distance between two events."""
 
-MAX_LABEL_CHARS, MAX_TRANSACTION_CHARS = 36, 120
+MAX_LABEL_CHARS, MAX_LONG_LABEL_CHARS = 36, 120
 _CALL, _POINT, _RETURN = range(3)
 
 
 def label(operation: Operation) -> str:
     """Return an operation's request and result."""
-    request = " ".join(show_name(one) for one in operation.input if one is not None)
+    request = request_words(operation) or " ".join(
+        show_name(one) for one in operation.input if one is not None
+    )
     if is_transaction(operation):
         request = transaction_words(operation, {})
     if operation.outcome is not Outcome.OK:
         return f"{request} ({'failed' if operation.outcome is Outcome.FAIL else 'indeterminate'})"
     if is_transaction(operation):  # its words have the results
         return request
+    if answer := answer_words(operation):
+        return f"{request} → {answer}"
     has_result = operation.output is not None or operation.name in ("read", "get")
     return f"{request} → {show(operation.output)}" if has_result else request
 
@@ -163,6 +168,5 @@ class PictureTimeline:
 
 
 def _short_label(operation: Operation) -> str:
-    return shortened(
-        label(operation), MAX_TRANSACTION_CHARS if is_transaction(operation) else MAX_LABEL_CHARS
-    )
+    has_parts = is_transaction(operation) or answer_words(operation)
+    return shortened(label(operation), MAX_LONG_LABEL_CHARS if has_parts else MAX_LABEL_CHARS)

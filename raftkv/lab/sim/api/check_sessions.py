@@ -3,7 +3,7 @@
 from raftkv.errors import RaftKvError, SessionExpired
 from raftkv.lab.sim.api.check_calls import mismatch
 from raftkv.lab.sim.api.history import History
-from raftkv.lab.sim.api.record import ApiRecord, StreamRecord
+from raftkv.lab.sim.api.record import ApiRecord, StreamRecord, StreamReply
 from raftkv.lab.sim.api.sessions import ELECTION
 from raftkv.lab.sim.api.store_model import State, select
 from raftkv.lab.sim.failure import CheckFailed
@@ -82,18 +82,19 @@ def _check_waiting(history: History, record: ApiRecord, call: ApiCall, key: byte
 def check_observer(history: History, record: ApiRecord, stream: StreamRecord) -> None:
     """Check that an election's observer sees real leaders in order, and finally the current one."""
 
-    def failure(problem: str, at: float | None = None) -> CheckFailed:
+    def failure(problem: str, reply: StreamReply | None = None) -> CheckFailed:
         detail = f"the observer c{stream.client} on n{stream.member} {problem}"
-        return CheckFailed(QUEUE, detail, at, members=(stream.member,), client=stream.client)
+        at, answer = (reply.at, reply.response) if reply else (None, None)
+        return CheckFailed(QUEUE, detail, at, **stream.wire.call.facts(answer=answer))
 
     last_seen = (0, 0)  # a leader's create and mod revision, which grow with each leader and proclamation
     for reply in stream.received:
         kv = reply.response.kv
         revisions = range(kv.mod_revision, reply.response.header.revision + 1)
         if not any(_owner(history.revisions.get(revision, {}), ELECTION) == kv for revision in revisions):
-            raise failure(f"saw {plain(kv)}, which was not the leader", reply.at)
+            raise failure(f"saw {plain(kv)}, which was not the leader", reply)
         if (kv.create_revision, kv.mod_revision) <= last_seen:
-            raise failure(f"saw {plain(kv)} again or after a later leader", reply.at)
+            raise failure(f"saw {plain(kv)} again or after a later leader", reply)
         last_seen = (kv.create_revision, kv.mod_revision)
     index = record.settled_index(stream.member, stream.opened)
     if stream.is_open and index is not None:

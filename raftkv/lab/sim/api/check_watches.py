@@ -113,7 +113,7 @@ class WatchFollower:
         return ""
 
 
-class _Watch(WatchFollower):
+class CreatedWatch(WatchFollower):
     """A created watch. ``compacted`` is the newest compact revision that its member may have had."""
 
     def __init__(self, call: ApiCall, created: int, history: History) -> None:
@@ -139,37 +139,37 @@ class StreamCheck:
         self._user = stream.wire.call.user
         self._token = stream.wire.call.metadata.token
         self._creates = deque(call for call in stream.sent if call.request.create_request)
-        self._watches: dict[int, _Watch] = {}
+        self._watches: dict[int, CreatedWatch] = {}
         self._at: float | None = None
         """When the client read the response that is being checked."""
+        self._response: object = None
         self._ceiling = 0
         """The commit index at that time. The response cannot reflect a later entry."""
 
     def run(self, settled_index: int | None) -> None:
         """Check all responses. An open stream must also be complete up to ``settled_index``, if given."""
         for received in self._stream.received:
+            self._response = received.response
             self._check(received)
         if self._stream.is_open and settled_index is not None:
-            self._at = None
+            self._at = self._response = None
             self._check_complete(self._history.states[settled_index].store.revision)
 
-    def _require(self, condition: object, problem: str, watch: _Watch | None = None) -> None:
+    def _require(self, condition: object, problem: str, watch: CreatedWatch | None = None) -> None:
         if not condition:
             raise self._mismatch(problem, watch)
 
-    def _refute(self, problem: str, watch: _Watch) -> None:
+    def _refute(self, problem: str, watch: CreatedWatch) -> None:
         self._require(not problem, problem, watch)
 
-    def _mismatch(self, problem: str, watch: _Watch | None = None) -> CheckFailed:
+    def _mismatch(self, problem: str, watch: CreatedWatch | None = None) -> CheckFailed:
         subject = f"the watch {plain(watch.request)}" if watch else "the watch stream"
+        call = watch.call if watch else self._stream.wire.call
         return CheckFailed(
             CHECK,
             f"{subject} of c{self._stream.client} on n{self._stream.member} {problem}",
             self._at,
-            members=(self._stream.member,),
-            client=self._stream.client,
-            request=plain(watch.request) if watch else "",
-            revision=watch.due_revision if watch else 0,
+            **call.facts(revision=watch.due_revision if watch else 0, answer=self._response),
         )
 
     def _since(self, index: int) -> list[State]:
@@ -229,7 +229,7 @@ class StreamCheck:
         """Check that the oldest unanswered create request was rightly refused or accepted."""
         self._require(self._creates, "got more created responses than it asked for")
         call = self._creates.popleft()
-        watch = _Watch(call, revision, self._history)
+        watch = CreatedWatch(call, revision, self._history)
         request = watch.request
         # The states in which the member may have answered: those with the revision in its response.
         states = [state for state in self._since(call.before) if state.store.revision == revision]
@@ -250,7 +250,7 @@ class StreamCheck:
         self._require(has_wanted_id and is_new_id, f"got the id {response.watch_id}", watch)
         self._watches[response.watch_id] = watch
 
-    def _is_invalid(self, watch: _Watch) -> bool:
+    def _is_invalid(self, watch: CreatedWatch) -> bool:
         """Return whether a watch has a negative start, an empty range, or asks for an id that is in use."""
         request = watch.request
         is_empty = request.range_end not in (b"", UNBOUNDED) and request.range_end <= watch.key
@@ -263,7 +263,7 @@ class StreamCheck:
             return False
         return all(state.auth.enabled and self._token not in state.auth.tokens for state in states)
 
-    def _check_canceled(self, watch: _Watch, response: WatchResponse) -> None:
+    def _check_canceled(self, watch: CreatedWatch, response: WatchResponse) -> None:
         """Check that a watch ended for a real compaction, a lost permission, or at the client's request."""
         states = self._since(watch.call.before)
         if compacted := response.compact_revision:
@@ -284,13 +284,13 @@ class StreamCheck:
             )
         del self._watches[response.watch_id]
 
-    def _was_canceled(self, watch_id: int, watch: _Watch) -> bool:
+    def _was_canceled(self, watch_id: int, watch: CreatedWatch) -> bool:
         """Return whether the client has asked to cancel this id since it requested the watch."""
         later = self._stream.sent[self._stream.sent.index(watch.call) :]
         cancels = [call.request.cancel_request for call in later if call.request.cancel_request]
         return any(cancel.watch_id == watch_id for cancel in cancels)
 
-    def _check_events(self, watch: _Watch, response: WatchResponse, revision: int) -> None:
+    def _check_events(self, watch: CreatedWatch, response: WatchResponse, revision: int) -> None:
         """Check that a response has the next events of a watch, and that its user may read them."""
         self._require(not (watch.is_compacted or watch.must_be_compacted), "got compacted events", watch)
         self._require(watch.request.fragment or not response.fragment, "got a fragment without asking", watch)

@@ -156,9 +156,11 @@ class ApiRecord:
         """The highest index that any member has committed."""
         return len(self.world.observer.ledger.committed)
 
-    def begin(self, request: Any, metadata: Metadata, client: int, member: Member) -> ApiCall:
+    def begin(
+        self, request: Any, metadata: Metadata, client: int, member: Member, operation: int = 0
+    ) -> ApiCall:
         """Record a request that is about to be sent, and that has one response."""
-        self.calls.append(self.world.new_call(member, request, metadata, client))
+        self.calls.append(self.world.new_call(member, request, metadata, client, operation))
         return self.calls[-1]
 
     def end(self, call: ApiCall, result: Any) -> None:
@@ -176,9 +178,11 @@ class ApiRecord:
         elif isinstance(result, InvalidAuthToken) and self.tokens.get(call.user) == call.metadata.token:
             del self.tokens[call.user]
 
-    async def call(self, request: Any, metadata: Metadata, client: int, member: Member) -> ApiCall:
+    async def call(
+        self, request: Any, metadata: Metadata, client: int, member: Member, operation: int = 0
+    ) -> ApiCall:
         """Send a unary request and wait for its end."""
-        call = self.begin(request, metadata, client, member)
+        call = self.begin(request, metadata, client, member, operation)
         try:
             self.end(call, await self.world.ask(call))
         except RaftKvError as error:

@@ -27,6 +27,7 @@ from raftkv.lab.sim.world.members import Member
 from raftkv.lab.sim.world.wire import DeadlineExceeded
 from raftkv.lab.sim.world.world import World
 from raftkv.lab.workloads.port import ChangeHistory, Finding, OperationWords, Port
+from raftkv.text.values import plain
 
 STREAM_VERBS = ("watch", "cancel", "progress")
 
@@ -59,24 +60,22 @@ class ApiClient:
         if verb in STREAM_VERBS:
             self._sessions.send(request, metadata, port.member, port.remarks)
             return Outcome.OK
-        port.sent.append(request)
-        call = await self._record.call(request, metadata, self._number, port.member)
+        call = await self._record.call(request, metadata, self._number, port.member, port.operation)
         return self._note_result(call, port)
 
     def _note_result(self, call: ApiCall, port: Any) -> Outcome:
         """Record a unary call's answer or error for the report, and return its outcome."""
-        result = call.result
+        result = self._answer = call.result
         if isinstance(call.answer, DeadlineExceeded):
             port.error = str(call.answer)
             return Outcome.FAIL  # as the client asked; the model still treats the outcome as unknown
         if result is None:
             return Outcome.UNKNOWN
         if isinstance(result, RaftKvError):
-            self._answer, port.error = type(result).__name__, str(result)
+            port.error = str(result)
             port.remarks.append(f"refused ({result})")
             # An error that the model can predict, such as a missing lease, counts as a response.
             return Outcome.OK if isinstance(result, RequestError) else Outcome.FAIL
-        self._answer = result.header.revision if result.header else None
         return Outcome.OK
 
     def _remark_on_stream(self, verb: str, metadata: Metadata, member: Member) -> str:
@@ -125,9 +124,9 @@ class ApiClient:
     def give_up(self, words: OperationWords, begun: float) -> None:
         """Do nothing: a call is recorded when it is sent, with an unknown outcome."""
 
-    def answer(self) -> object:
-        """Return the revision of the last response, or the name of its error."""
-        return self._answer
+    def answer(self) -> str:
+        """Return the last response or error as text."""
+        return "" if self._answer is None else plain(self._answer)
 
 
 class ApiWorkload:

@@ -4,14 +4,15 @@ Raft's invariants are checked after every step by the invariant observer. The ch
 they compare the clients' responses, the snapshot files and every member's state with the model.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable
 from math import ceil, isinf
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.linearizability.models import CasRegister
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
-from raftkv.lab.checkers.verdict import Validity
+from raftkv.lab.checkers.verdict import Validity, blamed_by
+from raftkv.lab.checkers.wrong_answer import first_wrong_answer
 from raftkv.lab.sim.api.content import difference_from_model, machine_in
 from raftkv.lab.sim.api.history import History, history_of
 from raftkv.lab.sim.difference import difference
@@ -39,28 +40,31 @@ CHECK_NAMES = {MvccKv.name: "linearizability", CasRegister.name: "linearizabilit
 """The check name for each model whose verdicts do not name an anomaly."""
 
 
-def anomaly_of(finding: Finding) -> CheckFailed | None:
-    """Return the failure of a finding, at the time at which a client observed it, or None if it is valid."""
+def anomaly_of(finding: Finding, number_at: Callable[[int, float], int]) -> CheckFailed | None:
+    """Return the failure of a finding, at the time at which a client observed it, or None if it is valid.
+
+    ``number_at`` returns the number of the operation that a client was running at a time.
+    """
     model, verdict = finding.model, finding.verdict
     if verdict.validity is Validity.VALID:
         return None
+    wrong = None
+    if finding.records and (first := first_wrong_answer(finding.records, model, verdict)):
+        wrong, verdict = first.operation, first.verdict
     if verdict.anomalies:
-        name, description, operations = verdict.anomalies[0]
-        return _noticed_in(verdict.refused or operations, name, description)
-    parts = [verdict.reason] if verdict.reason else []
-    parts += [f"cannot be linearized: {operation_text(operation)}" for operation in verdict.refused[:3]]
-    text = f"{verdict.validity.value}: {'; '.join(parts)}"
-    return _noticed_in(verdict.refused, CHECK_NAMES.get(model, model), text)
-
-
-def _noticed_in(operations: Sequence[Operation], check: str, detail: str) -> CheckFailed:
-    """Return a failure with the time and the client of the last of the ``operations`` that show it."""
-    if not operations:
-        return CheckFailed(check, detail)
-    last = max(operations, key=_ended)
-    # A process number is its client's number plus a multiple of ``MAX_CLIENTS``.
+        check, detail, operations = verdict.anomalies[0]
+        wrong = wrong or blamed_by(verdict.anomalies[0])
+    else:
+        parts = [verdict.reason] if verdict.reason else []
+        parts += [f"cannot be linearized: {operation_text(operation)}" for operation in verdict.refused[:3]]
+        check, detail = CHECK_NAMES.get(model, model), f"{verdict.validity.value}: {'; '.join(parts)}"
+        operations = verdict.refused
+    if wrong is None:
+        return CheckFailed(check, detail, max(map(_ended, operations), default=None))
+    client = wrong.process % MAX_CLIENTS  # a process number is that plus a multiple of ``MAX_CLIENTS``
+    number = number_at(client, wrong.call)
     return CheckFailed(
-        check, detail, _ended(last), client=last.process % MAX_CLIENTS, request=operation_text(last)
+        check, detail, _ended(wrong), client=client, request=operation_text(wrong), operation=number
     )
 
 

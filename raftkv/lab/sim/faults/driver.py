@@ -308,20 +308,20 @@ class Driver:
         ]
         return self._random.choice(followers) if followers else None
 
-    def pending_voter_sets(self) -> list[tuple[int, ...]]:
-        """Return the voter set that each in-flight membership change would produce.
+    def pending_voter_sets(self, *further: tuple[ChangeKind, int]) -> list[tuple[int, ...]]:
+        """Return the voter sets that the in-flight and ``further`` changes would produce, alone or together.
 
         A request may be queued in a paused member and be appended when that member resumes.
         """
-        return [self._voters_after(*change) for change in self.pending_changes.values()]
-
-    def _voters_after(self, kind: ChangeKind, number: int) -> tuple[int, ...]:
-        others = tuple(voter for voter in self.world.voters() if voter != number)
-        return others if kind is ChangeKind.REMOVE else (*others, number)
+        found = [self.world.voters()]
+        for kind, number in [*self.pending_changes.values(), *further]:
+            without = [tuple(voter for voter in voters if voter != number) for voters in found]
+            found += without if kind is ChangeKind.REMOVE else [(*others, number) for others in without]
+        return list(dict.fromkeys(found[1:]))
 
     def may_change(self, kind: ChangeKind, number: int) -> bool:
-        """Return whether a majority could still be healed after a membership change."""
-        return self._survives([self._voters_after(kind, number)])
+        """Return whether a majority could be healed after a membership change, and after any pending ones."""
+        return self._survives(self.pending_voter_sets((kind, number)))
 
     def may_lose(self, member: Member) -> bool:
         """Return whether a majority could be healed without a member, whichever pending change is made."""

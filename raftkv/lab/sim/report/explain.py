@@ -15,6 +15,7 @@ from raftkv.lab.invariants.ledger import Received, Step
 from raftkv.lab.invariants.rules import RuleViolated
 from raftkv.lab.rafttest.playback import Playback
 from raftkv.lab.sim.api.history import history_of
+from raftkv.lab.sim.failure import Facts
 from raftkv.lab.sim.report.failure_trace import (
     MAX_VALUE_CHARS,
     FailureTrace,
@@ -22,7 +23,6 @@ from raftkv.lab.sim.report.failure_trace import (
     ServedRequest,
     StepTrace,
     TimedStep,
-    TracedOperation,
     describe_entry,
     describe_role,
     short,
@@ -184,7 +184,7 @@ def _failed_step(trace: FailureTrace, result: Result) -> Cause:
     if not (steps and is_core_step):
         return _failed_state(trace, result)
     heading = WRONG_STEP if facts.is_wrong_step else "the step in which it lost its leadership"
-    lines = _describe_step(_last_call(steps))
+    lines = [*_describe_step(_last_call(steps)), *_describe_request(trace, facts)]
     return Cause(heading, steps[-1].at, lines, members + _senders(steps[-1]), facts.log_index)
 
 
@@ -198,8 +198,6 @@ def _failed_state(trace: FailureTrace, result: Result) -> Cause:
     lines = []
     if trace.errors and (facts.is_exception or result.check in ("loose end", "callback")):
         lines += _frames(trace.errors[0])
-    if wrong := [operation for operation in trace.operations if operation.outcome == "wrong"]:
-        lines += _describe_operation(trace, wrong[0])
     lines += [f"{name} {trace.states[name]}" for name in members if name in trace.states]
     lines += _describe_facts(trace, result)
     heading = SYMPTOM
@@ -211,16 +209,30 @@ def _failed_state(trace: FailureTrace, result: Result) -> Cause:
 
 
 def _describe_facts(trace: FailureTrace, result: Result) -> list[str]:
-    """Describe the call, the committed entry and the revision that a failure is about."""
-    facts, lines = result.facts, []
+    """Describe the operation, the call, the committed entry and the revision that a failure is about."""
+    facts = result.facts
+    lines = _describe_request(trace, facts)
     with limits.applied(trace.world.scenario.options):  # some limits are part of the state machine
         history = history_of(trace.world)
-    if facts.call in trace.calls:
-        lines += _describe_call(trace.calls[facts.call])
     if 0 < facts.log_index <= len(history.entries):
         lines.append(describe_entry(history.entries[facts.log_index - 1]))
     if index := history.index_of.get(facts.revision):
         lines.append(f"revision {facts.revision} was made by {describe_entry(history.entries[index - 1])}")
+    return lines
+
+
+def _describe_request(trace: FailureTrace, facts: Facts) -> list[str]:
+    """Describe the operation and the call that a failure names, if any."""
+    lines = []
+    if facts.operation:
+        begun, operation = trace.operations[facts.operation]
+        words = " ".join(operation.words)[:MAX_VALUE_CHARS]
+        lines.append(f"{operation.client} ran '{words}' at {operation.via} from {begun:.3f} s")
+    if facts.call in trace.calls:
+        lines += _describe_call(trace.calls[facts.call])
+    elif facts.operation and not facts.call:  # its last request has decided it
+        own = [call for call in trace.calls.values() if call.operation == facts.operation]
+        lines += _describe_call(own[-1]) if own else []
     return lines
 
 
@@ -381,26 +393,11 @@ def _failed_but_applied(trace: FailureTrace) -> Cause | None:
 
 def _wrong_answer(trace: FailureTrace, result: Result) -> Cause:
     """Describe the request at which the checker found the anomaly."""
-    lines, members = [], _members_of(result)
-    suspects = [
-        operation for operation in trace.operations if result.failed_at in (operation.ended, operation.begun)
-    ]
-    if result.facts.client:
-        suspects = [operation for operation in suspects if operation.client == f"c{result.facts.client}"]
-    if len(suspects) == 1:  # clients often act at the same instant, and a guess would accuse an innocent one
-        lines += _describe_operation(trace, suspects[0])
-        members.insert(0, suspects[0].via)
-    lines += [line for line in _describe_facts(trace, result) if line not in lines]
+    lines, members = _describe_facts(trace, result), _members_of(result)
+    if result.facts.operation:
+        members.insert(0, trace.operations[result.facts.operation].operation.via)
     lines.append("no sampled state of a member differed from the model")
     return Cause("where the check noticed it (the cause may be earlier)", result.failed_at, lines, members)
-
-
-def _describe_operation(trace: FailureTrace, operation: TracedOperation) -> list[str]:
-    words = " ".join(operation.words)[:MAX_VALUE_CHARS]
-    lines = [f"{operation.client} ran '{words}' at {operation.via} from {operation.begun:.3f} s"]
-    if calls := trace.calls_of(operation):
-        lines += _describe_call(calls[-1])
-    return lines
 
 
 def _describe_call(call: ServedRequest) -> list[str]:

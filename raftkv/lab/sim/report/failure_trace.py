@@ -155,6 +155,7 @@ class ServedRequest:
     begun: float
     member: str
     client: int
+    operation: int
     message: Any
     committed: int  # the highest index that was committed anywhere when the request arrived
     ended: float | None = None
@@ -163,17 +164,11 @@ class ServedRequest:
     error: BaseException | None = None
 
 
-@dataclass(slots=True)
-class TracedOperation:
-    """An operation of a workload's client."""
+class TracedOperation(NamedTuple):
+    """An operation of a workload's client, and when it really began."""
 
     begun: float
-    client: str
-    via: str
-    words: tuple[str, ...]
-    requests: list[Any]
-    ended: float | None = None
-    outcome: str = ""
+    operation: Operation
 
 
 class Divergence(NamedTuple):
@@ -204,8 +199,7 @@ class FailureTrace(StepTrace):
         self._closely = closely
         self._compared: dict[int, int] = {}  # by member: the last index at which it was right
         self.calls: dict[int, ServedRequest] = {}  # by the number of the call
-        self.operations: list[TracedOperation] = []
-        self._open: dict[int, TracedOperation] = {}  # by the id of the operation
+        self.operations: dict[int, TracedOperation] = {}  # by their numbers
         self.errors: list[BaseException] = []
         self.states: dict[str, str] = {}
         """A description of each member at the failure."""
@@ -294,28 +288,14 @@ class FailureTrace(StepTrace):
     def healed(self, members: list[Member]) -> None:
         self.note("heal", "", f"all faults of {', '.join(member.name for member in members)} ended")
 
-    def requested(self, operation: Operation, requests: list[Any]) -> None:
-        self.operations.append(
-            TracedOperation(self.world.loop.now, operation.client, operation.via, operation.words, requests)
-        )
-        self._open[id(operation)] = self.operations[-1]
-
-    def calls_of(self, operation: TracedOperation) -> list[ServedRequest]:
-        """Return those requests of an operation that reached a member."""
-        sent = {id(request) for request in operation.requests}
-        return [
-            call for call in self.calls.values() if id(call.message) in sent and call.begun >= operation.begun
-        ]
-
-    def responded(self, operation: Operation, outcome: str, answer: object) -> None:
-        found = self._open.pop(id(operation))
-        found.ended, found.outcome = self.world.loop.now, outcome
+    def requested(self, operation: Operation, number: int) -> None:
+        self.operations[number] = TracedOperation(self.world.loop.now, operation)
 
     def serving(self, member: Member, stream: ClientStream) -> None:
         if not self.stopped and stream.is_unary:
             call, committed = stream.call, self.world.observer.ledger.committed.end
             self.calls[call.number] = ServedRequest(
-                self.world.loop.now, member.name, call.client, call.request, committed
+                self.world.loop.now, member.name, call.client, call.operation, call.request, committed
             )
 
     def served(self, member: Member, stream: ClientStream) -> None:

@@ -41,6 +41,7 @@ from raftkv.viewer import FORMAT, Document
 
 if TYPE_CHECKING:
     from raftkv.lab.sim.run import Result
+    from raftkv.lab.sim.world.calls import ClientStream
     from raftkv.lab.sim.world.members import CoreFactory, Member
     from raftkv.lab.sim.world.world import World
 
@@ -52,6 +53,9 @@ FAULTS_WITH_OWN_EVENT = ("crash", "kill", "start", "pause")
 
 MAX_PENDING_MESSAGES = 1000
 """Delivered messages remembered until the core steps them. Older ones are assumed to have been dropped."""
+
+MAX_ANSWER_CHARS = 300
+"""A request's answer, and the text of a call in the background, are truncated to this many characters."""
 
 MINOR, NORMAL, IMPORTANT = 0, 1, 2
 """The weights of steps and messages, by which the viewer filters them. A document leaves out ``NORMAL``."""
@@ -102,8 +106,8 @@ class RunTimeline(Listener):
         self._spans: list[dict[str, Any]] = []
         self._cuts: list[dict[str, Any]] = []
         self._open_cuts: dict[Link, dict[str, Any]] = {}
-        self._operations: list[dict[str, Any]] = []
-        self._open_operations: dict[int, dict[str, Any]] = {}  # by the id of the operation
+        self._operations: list[dict[str, Any]] = []  # in the order of their numbers
+        self._streams: list[ClientStream] = []
         self.violations: list[tuple[int, Violation]] = []  # each with the number of its step
         self._stops: dict[str, int] = {}  # by member: the step in which it last stopped on its own
         self._weights = MessageWeights()
@@ -229,23 +233,22 @@ class RunTimeline(Listener):
         for span in self._spans:
             span["end"] = min(span["end"], self._now())
 
-    def requested(self, operation: Operation, requests: list[Any]) -> None:
+    def requested(self, operation: Operation, number: int) -> None:
         """Add a client's operation to the document. ``responded`` fills in its end and its outcome."""
-        record = {
-            "client": operation.client,
-            "lane": self._lane(operation.via).number,
-            "text": " ".join(operation.words),
-            "begin": self._now(),
-            "end": None,
-            "outcome": "",
-            "answer": "",
-        }
-        self._operations.append(record)
-        self._open_operations[id(operation)] = record
+        self._add_operation(operation.client, operation.via, " ".join(operation.words), self.clock())
 
-    def responded(self, operation: Operation, outcome: str, answer: object) -> None:
-        found = {"end": self._now(), "outcome": outcome, "answer": answer_text(answer)}
-        self._open_operations.pop(id(operation)).update(found)
+    def _add_operation(self, client: str, member: str, text: str, begun: float) -> dict[str, Any]:
+        record = {"client": client, "lane": self._lane(member).number, "text": text, "begin": _rounded(begun)}
+        self._operations.append(record | {"end": None, "outcome": "", "answer": ""})
+        return self._operations[-1]
+
+    def responded(self, number: int, outcome: str, answer: Callable[[], str]) -> None:
+        self._operations[number - 1].update(
+            end=self._now(), outcome=outcome, answer=shortened(answer(), MAX_ANSWER_CHARS)
+        )
+
+    def serving(self, member: Member, stream: ClientStream) -> None:
+        self._streams.append(stream)
 
     # ---------------------------------------------------------------- the document
 
@@ -278,6 +281,9 @@ class RunTimeline(Listener):
         of the member at fault. If there is none of these, a step is inserted at the failure's time.
         """
         found: dict[str, Any] = {"check": result.check, "rule": "", "source": "", "detail": result.detail}
+        if wrong := self._request_of(result):
+            wrong["wrong"] = True
+            wrong["answer"] = wrong["answer"] or shortened(result.facts.answer, MAX_ANSWER_CHARS)
         for violating_step, violation in self.violations:
             if result.check == f"rule {violation.rule.name}":
                 found["rule"] = violation.rule.text
@@ -290,26 +296,36 @@ class RunTimeline(Listener):
         if step is None:
             step = self._stop_at_failure(result)
         if step is None:
-            step = self._insert_failure(result)
+            step = self._insert_failure(result, wrong)
             if result.facts.log_index and (lane := self._steps[step]["lane"]) is not None:
                 found |= {"lane": lane, "index": result.facts.log_index}
         return {"step": step, **found, "headline": headline(result.check, result.facts)}
 
-    def _insert_failure(self, result: Result) -> int:
-        """Insert a step at a failure's time, mark the request that it is about, and return its number."""
+    def _insert_failure(self, result: Result, wrong: dict[str, Any] | None) -> int:
+        """Insert a step at a failure's time, at the member of the ``wrong`` request. Return its number."""
         time, facts = _rounded(result.failed_at), result.facts
         lane = self._number(member_name(facts.members[0])) if len(facts.members) == 1 else None
         text = f"{result.check}: {shortened(one_line(result.detail), 500)}"
-        own = [
-            one for one in self._operations if one["client"] == f"c{facts.client}" and one["begin"] <= time
-        ]
-        if own:  # the client's next request may begin at that very time
-            wrong = next((one for one in own if one["end"] == time), own[-1])
-            wrong["wrong"], lane = True, wrong["lane"]
+        if wrong:
+            lane = wrong["lane"]
             text = f"is asked by {wrong['client']} at {wrong['begin']:.3f} s; {text}"
         step = bisect_right(self._steps, time, key=lambda one: one["t"])
         self._steps.insert(step, {"t": time, "lane": lane, "text": text, "weight": IMPORTANT})
         return step
+
+    def _request_of(self, result: Result) -> dict[str, Any] | None:
+        """Return the operation that a failure names. A call that was sent in the background becomes one."""
+        facts = result.facts
+        if facts.operation:
+            return self._operations[facts.operation - 1]
+        calls = (call for stream in self._streams for call in stream.arrived)
+        if (call := next((one for one in calls if one.number == facts.call), None)) is None:
+            return None
+        text = shortened(facts.request, MAX_ANSWER_CHARS)
+        added = self._add_operation(f"c{call.client}", member_name(call.member), text, call.begun)
+        if facts.answer:
+            added.update(end=_rounded(result.failed_at), outcome="ok")
+        return added
 
     def _stop_at_failure(self, result: Result) -> int | None:
         """Return the step in which the member at fault stopped, if it did so at the time of the failure."""
@@ -499,32 +515,3 @@ def event_text(step: Step) -> str:
             return f"its log is durable up to index {step.after.durable_index}"
         case _:
             return "time passes"
-
-
-# ---------------------------------------------------------------- descriptions of responses
-
-
-def answer_text(answer: object) -> str:
-    """Summarize a response, given as (revision, result) as in a history."""
-    match answer:
-        case (int(revision), result):
-            found = _result(result)
-            return shortened(f"{found}, revision {revision}" if found else f"revision {revision}")
-    return ""
-
-
-def _result(result: object) -> str:
-    """Summarize the result of a read (a Kv), a transaction, a conditional write, or a deletion (a count)."""
-    from raftkv.lab.checkers.linearizability.mvcc_kv import Kv
-
-    match result:
-        case Kv():
-            return f"{result.value} (modified at {result.mod_revision})"
-        case (bool(succeeded), tuple(results)):
-            parts = ", ".join(_result(inner) for inner in results if inner is not None)
-            return " ".join(part for part in ("done" if succeeded else "not equal", parts) if part)
-        case bool():
-            return "done" if result else "not done"
-        case int(deleted):
-            return f"{deleted} deleted"
-    return ""

@@ -45,6 +45,9 @@ class ApiCall:
     floor: int
     """The highest index that any member had committed when the request was sent."""
 
+    operation: int = 0
+    """The number of the operation that waits for it, or 0 if a session has sent it in the background."""
+
     config: Config | None = None
     """The member's configuration, or None if the request never arrived."""
     before: int = 0
@@ -71,8 +74,9 @@ class ApiCall:
         """The user that the client claims to be, or ""."""
         return self.metadata.user
 
-    def facts(self, *, log_index: int = 0, revision: int = 0) -> FactFields:
-        """Return the facts of a failure that is about this call."""
+    def facts(self, *, log_index: int = 0, revision: int = 0, answer: object = None) -> FactFields:
+        """Return the facts of a failure that is about this call, or about one ``answer`` on its stream."""
+        answer = self.answer if answer is None else answer
         return FactFields(
             members=(self.member,),
             log_index=log_index,
@@ -80,6 +84,8 @@ class ApiCall:
             client=self.client,
             request=plain(self.request),
             call=self.number,
+            operation=self.operation,
+            answer="" if answer is None else plain(answer),
         )
 
 

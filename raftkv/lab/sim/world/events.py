@@ -1,6 +1,7 @@
 """The events of a run. Checks, triggers, coverage marks and reports all listen to this one stream."""
 
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from raftkv.lab.invariants.ledger import Step
 from raftkv.lab.invariants.rules import Violation
@@ -88,11 +89,11 @@ class Listener(Tracer):
     def healed(self, members: list[Member]) -> None:
         """Observe the end of the safety phase, and which members are healed."""
 
-    def requested(self, operation: Operation, requests: list[Any]) -> None:
-        """Observe that a client begins an operation. ``requests`` grows as it sends them."""
+    def requested(self, operation: Operation, number: int) -> None:
+        """Observe that a client begins an operation. ``number`` counts those of the run, from 1."""
 
-    def responded(self, operation: Operation, outcome: str, answer: object) -> None:
-        """Observe an operation's outcome, and the ``answer`` in the client's history."""
+    def responded(self, number: int, outcome: str, answer: Callable[[], str]) -> None:
+        """Observe an operation's outcome. ``answer`` returns its response as text, but only right now."""
 
     def serving(self, member: Member, stream: ClientStream) -> None:
         """Observe that a member begins a client's call."""

@@ -482,11 +482,16 @@ class World:
     # ---------------------------------------------------------------- clients
 
     def new_call(
-        self, member: Member, request: Any, metadata: Metadata = NO_METADATA, client: int = 0
+        self,
+        member: Member,
+        request: Any,
+        metadata: Metadata = NO_METADATA,
+        client: int = 0,
+        operation: int = 0,
     ) -> ApiCall:
         """Create the record of a request that a client is about to send."""
         number, committed = next(self._call_numbers), self.observer.ledger.committed.end
-        return ApiCall(request, metadata, number, client, member.number, self.loop.now, committed)
+        return ApiCall(request, metadata, number, client, member.number, self.loop.now, committed, operation)
 
     async def ask(self, call: ApiCall) -> Any:
         """Send a unary call and return the response.

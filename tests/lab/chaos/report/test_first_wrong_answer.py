@@ -8,19 +8,21 @@ import pytest
 
 from raftkv.cli.lab.chaos import verdict_lines
 from raftkv.cli.main import main
-from raftkv.lab.chaos.clients.calls import Call, history_lines
+from raftkv.lab.chaos.clients.calls import Call, event_log, history_lines
 from raftkv.lab.chaos.clients.generators import Mix, Source
+from raftkv.lab.chaos.histories import check_events, finding_of
 from raftkv.lab.chaos.interface import FaultRecord
 from raftkv.lab.chaos.recheck import check_again
 from raftkv.lab.chaos.record import ClientOperation, RunVerdict
 from raftkv.lab.chaos.report import symptom, wording
 from raftkv.lab.chaos.report.run_dir import write_run_directory
 from raftkv.lab.chaos.report.story import story
-from raftkv.lab.checkers import MvccKv, write_history
+from raftkv.lab.checkers import MvccKv, Records, check_list_append
 from raftkv.lab.checkers import check as check_history
 from raftkv.lab.checkers.elle.transactions import describe_transaction
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict
+from raftkv.lab.checkers.wrong_answer import first_wrong_answer
 from raftkv.lab.workloads.port import Finding
 from tests.lab.chaos.records import a_record, a_stale_read_record, operations
 from tests.lab.chaos.systems.maelstrom.runs import page_data
@@ -205,7 +207,10 @@ def test_the_story_has_the_first_wrong_answer_and_what_it_contradicts(name, chec
 
 def test_the_evidence_and_the_picture_blame_the_read_that_the_story_blames(check, tmp_path):
     summary = "\n".join(verdict_lines(check("cas-register", OVERLAPPING), tmp_path))
-    assert "could not be placed: c4: read k -> 6" in summary and "placed: c3" not in summary
+    assert "wrong answer: c4 asks n4 to read key k: 6" in summary and "placed: c3" not in summary
+    assert (
+        "could not be placed: c4: read k -> 6" in page_data(tmp_path / "report.html")["findings"][0]["text"]
+    )
     picture = (tmp_path / "report.html").read_text().partition('<section id="history"')[2]
     assert "The first wrong answer" in picture and "fits nowhere" not in picture
 
@@ -300,8 +305,7 @@ def test_a_kv_run_gets_a_story_without_padding():
     record.operations = [
         ClientOperation(*one[1:3], one.process, "n1", "kv", one.name, "ok") for one in history
     ]
-    record.histories = {"mvcc-kv": list(write_history(history, MvccKv()))}
-    record.findings = [Finding("mvcc-kv", check_history(history, MvccKv()), 2)]
+    record.findings = [Finding.of("mvcc-kv", check_history(history, MvccKv()), history)]
     assert [line.strip() for line in story(record)[:2]] == [
         "1.1 s  c1 asks n1 to set k to v: ok, at revision 2",
         "2.1 s  wrong answer: c2 asks n1 to get k: ok, at revision 1, no k",
@@ -446,8 +450,7 @@ def test_of_several_models_the_earliest_wrong_answer_is_told(delay, words):
     record = a_stale_read_record()  # its register is wrong at 1.15 s
     calls = [call(7, 1.6 + delay, "add", 7), call(8, 2 + delay, "read", None, [])]
     record.operations += [one.for_report("set") for one in calls]
-    record.histories = {**record.histories, "set": history_lines(calls, {"model": "set"})}
-    record.findings.append(Finding("set", Verdict(Validity.INVALID, 1), 2))
+    record.findings.append(finding_of(check_events(event_log(calls, {"model": "set"}), "set")))
     assert words in next(line for line in story(record) if "wrong answer" in line)
 
 
@@ -461,7 +464,7 @@ def test_beyond_its_bound_the_search_says_that_it_did_not_finish(check, monkeypa
 
 
 def test_an_error_in_the_search_leaves_the_verdict_and_a_pass_needs_no_search(check, monkeypatch):
-    monkeypatch.setattr(symptom, "wrong_prefix", None)
+    monkeypatch.setattr(symptom, "first_wrong_answer", None)
     assert "notes" not in check("set", [LOST[0], call(2, 3, "read", None, [7])]).facts
     record = check("set", LOST)
     assert record.verdict is RunVerdict.FAILED
@@ -596,3 +599,42 @@ def test_a_retry_of_an_append_that_fails_late_does_not_get_a_history_refused(che
     record = check("list-append", [first, txn(2, 2, ("append", "x", 1)), txn(3, 3, ("r", "x", []))])
     assert "notes" not in record.facts
     assert main(["history", "check", str(tmp_path / "history-list-append.jsonl")]) == 1
+
+
+def test_a_run_names_no_anomaly_that_rules_out_a_level_which_its_history_satisfies(check):
+    """Up to the second reply, the appends seem to form a cycle. The last read gives them another order."""
+    calls = [
+        txn(1, 1, ("append", "x", 1), until=3),
+        txn(2, 2, ("append", "x", 2), ("r", "x", [1, 2, 4]), ("append", "x", 3), until=5),
+        txn(1, 4, ("append", "x", 4), ("append", "x", 5), until=6),
+        txn(1, 7, ("append", "x", 8), ("r", "x", [1, 4, 5, 8]), until=8),
+    ]
+    record = check("list-append", calls, consistency="strong-read-uncommitted")
+    verdict = record.findings[0].verdict
+    assert verdict.validity is Validity.INVALID
+    assert "G0" not in [one.name for one in verdict.anomalies]
+
+
+def test_transactions_that_are_called_at_one_time_are_told_apart():
+    def read(process, key, elements):
+        return Operation(process, 2.0, 2.5, ("txn", (("r", key, None),)), (("r", key, elements),))
+
+    steps = (("append", "x", 1),)
+    history = [Operation(0, 1.0, 1.5, ("txn", steps), steps), read(1, "x", ()), read(2, "x", (1,))]
+    first = first_wrong_answer(Records.of(history), "list-append", check_list_append(history))
+    assert first.operation == history[1]
+    assert history[2] not in first.verdict.anomalies[0].operations
+
+
+@pytest.mark.parametrize("model", ["set", "cas-register"])
+def test_the_terminal_tells_the_wrong_answer_once(check, tmp_path, model):
+    stale = [call(1, 1, "write", 5), call(1, 2, "write", 6), call(2, 3, "read", None, 5)]
+    lines = list(verdict_lines(check(model, LOST if model == "set" else stale), tmp_path))
+    assert len([line for line in lines if "c2" in line]) == 1, lines
+
+
+def test_a_value_that_is_not_unicode_is_told_as_an_escape(check, tmp_path):
+    record = check("cas-register", [call(1, 2, "read", None, "\ud800")])
+    assert record.verdict is RunVerdict.FAILED
+    assert told(record)[0].endswith(r'to read key k: "\ud800"')
+    assert main(["chaos", "check", str(tmp_path)]) == 1

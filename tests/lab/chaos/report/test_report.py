@@ -90,13 +90,20 @@ def test_page_notes_that_the_unfenced_lock_is_expected_to_fail() -> None:
 
 
 def test_violating_operation_is_shown_in_context() -> None:
-    _, found = page_of(a_failed_record())
-    wrong = found["wrong"]
+    record = a_stale_read_record()
+    story(record)
+    wrong = page_of(record)[1]["wrong"]
     marked = [one for one in wrong["operations"] if one["wrong"]]
     assert [one["call"] for one in marked] == [1.1]
     assert wrong["begin"] < 1.1 < wrong["end"]
     assert len(wrong["operations"]) > len(marked)
     assert all(one["call"] <= wrong["end"] for one in wrong["operations"])
+
+
+def test_no_operation_is_marked_as_wrong_unless_a_check_has_named_it() -> None:
+    drawn = page_of(a_failed_record())[1]["wrong"]["operations"]
+    assert any(one["named"] for one in drawn)
+    assert not any(one["wrong"] for one in drawn)
 
 
 def test_violating_watch_is_shown_in_context() -> None:
@@ -174,12 +181,13 @@ def test_junit_skips_a_check_that_ran_out_of_its_budget():
 
 def test_bytes_in_operations_are_shown_as_text(tmp_path):
     record = a_failed_record()
-    update = Operation(1, 1.0, 1.1, ("update", b"unfenced", 4, b"c1.2"), (7, True, b"key"))
+    update = Operation(1, 1.0, 1.1, ("update", b"unfenced", 4, b"data", 3, b"c1.2"), (7, True))
     record.findings = [Finding("lock", Verdict(Validity.INVALID, 1, "lost", refused=(update,)), 1)]
-    assert "update unfenced 4 c1.2 -> [7, true, key]" in page_of(record)[1]["findings"][0]["text"]
+    words = "update data of revision 3 to c1.2 with token 4 of unfenced -> ok, at revision 7"
+    assert words in page_of(record)[1]["findings"][0]["text"]
     write_reports(tmp_path, record)
     [finding] = json.loads((tmp_path / "report.json").read_text())["findings"]
-    assert finding["refused"][0]["input"] == ["update", "unfenced", 4, "c1.2"]
+    assert finding["refused"][0]["input"] == ["update", "unfenced", 4, "data", 3, "c1.2"]
 
 
 def test_all_reports_are_written(tmp_path: Path) -> None:

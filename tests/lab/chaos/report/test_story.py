@@ -21,9 +21,9 @@ from raftkv.lab.chaos.report.wording import notes, reached_lines
 from raftkv.lab.chaos.systems.etcd.core_rules import name_broken_rule
 from raftkv.lab.chaos.systems.maelstrom import diagram, journal
 from raftkv.lab.checkers.history import HistoryError, Outcome
+from raftkv.lab.checkers.wrong_answer import first_wrong_answer
 from raftkv.lab.invariants.rules import RuleViolated, Violation, one_vote_a_term
 from raftkv.lab.member import CoreHooks
-from raftkv.lab.workloads.timing import certificate_of
 from tests.lab.chaos.nemesis.virtual_nodes import virtual_run
 from tests.lab.chaos.records import a_failed_record, a_record, a_stale_read_record
 from tests.lab.chaos.systems.maelstrom.runs import page_data
@@ -134,12 +134,9 @@ def test_a_keys_only_write_is_listed_even_without_a_reply():
         read(2.0, 2.1, output=7),
         read(3.0, 3.1),
     ]
-    assert "write key 1 value 7 -> no reply" in check_registers(calls).verdict.anomalies[0].text
-
-
-def test_the_story_takes_the_certificate_that_the_check_has_found():
-    finding = check_registers([Call(1, "n1", {"type": "read", "key": 1}, 1.0, 1.1, Outcome.OK, 7, "")])
-    assert certificate_of(finding, histories={}).wrong == finding.verdict.refused[0]
+    finding = check_registers(calls)
+    first = first_wrong_answer(finding.records, finding.model, finding.verdict)
+    assert first.certificate.others == [one.operation() for one in calls[:2]]
 
 
 def test_a_run_that_ends_early_does_not_blame_an_operation_that_had_no_chance(run):

@@ -10,6 +10,7 @@ from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.sim.faults.driver import check_fault
 from raftkv.lab.sim.faults.healing import choose_healed
 from raftkv.lab.sim.scenario import RELIABLE, Conditions, Fault, Heal, Operation, Scenario
+from raftkv.raft import ChangeKind
 from tests.lab.sim.cluster import SimCluster
 
 pytestmark = pytest.mark.slow
@@ -341,6 +342,19 @@ def test_member_needed_in_place_of_a_corrupted_one_is_not_removed(cluster: SimCl
     cluster.play("remove n2")
     cluster.run(1)
     assert cluster.world.voters() == (1, 2, 3)
+
+
+def test_two_removals_in_flight_must_leave_a_majority_together(cluster: SimCluster) -> None:
+    """Each alone leaves two intact voters of three. Both leave one of two."""
+    cluster.play("add n4")
+    cluster.run(2)
+    cluster.play("promote n4")
+    cluster.wait_for(lambda: cluster.world.voters() == (1, 2, 3, 4) and not cluster.driver.pending_changes)
+    cluster.member(2).corrupted = True
+    assert cluster.driver.may_change(ChangeKind.REMOVE, 1)
+    cluster.play(f"pause n{cluster.leader()} for 5", "remove n3")
+    assert cluster.driver.pending_voter_sets() == [(1, 2, 4)]
+    assert not cluster.driver.may_change(ChangeKind.REMOVE, 1)
 
 
 def test_request_to_a_stopped_member_definitely_fails(cluster: SimCluster) -> None:

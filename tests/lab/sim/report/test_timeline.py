@@ -127,8 +127,8 @@ def test_requests_have_an_outcome_and_an_answer(document: dict[str, Any]) -> Non
         for one in document["operations"][:2]
     ]
     assert asked == [
-        ("c1", 0, "put k1 v1", 3.0, "ok", "revision 2"),
-        ("c2", 1, "get k1", 6.0, "ok", "v1 (modified at 2), revision 2"),
+        ("c1", 0, "put k1 v1", 3.0, "ok", "ok, at revision 2"),
+        ("c2", 1, "get k1", 6.0, "ok", "ok, at revision 2, k1 is v1 since revision 2"),
     ]
     assert all(one["end"] > one["begin"] for one in document["operations"])
 

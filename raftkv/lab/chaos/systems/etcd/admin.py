@@ -18,7 +18,20 @@ from raftkv.schema.cluster import (
     MemberPromoteRequest,
     MemberRemoveRequest,
 )
-from raftkv.schema.kv import CompactionRequest, KeyValue, PutRequest, RangeRequest, RangeResponse
+from raftkv.schema.kv import (
+    CompactionRequest,
+    Compare,
+    CompareResult,
+    CompareTarget,
+    DeleteRangeRequest,
+    KeyValue,
+    PutRequest,
+    RangeRequest,
+    RangeResponse,
+    RequestOp,
+    TxnRequest,
+    TxnResponse,
+)
 from raftkv.schema.maintenance import DefragmentRequest, MoveLeaderRequest, StatusRequest, StatusResponse
 
 STATUS_SECONDS = 0.5
@@ -56,6 +69,11 @@ class AdminClient:
         where = Endpoint.parse(url)
         return await self._polling.ask(where, "/v3/maintenance/status", StatusRequest(), StatusResponse)
 
+    async def status_patiently(self, url: str) -> StatusResponse:
+        """Fetch a node's status, waiting as long as for a change."""
+        reply: StatusResponse = await self._change(url, StatusRequest())
+        return reply
+
     async def members(self, url: str) -> list[Member]:
         """Return a node's local view of the member list."""
         reply: MemberListResponse = await self._change(url, MemberListRequest(linearizable=False))
@@ -92,9 +110,19 @@ class AdminClient:
         reply: RangeResponse = await self._change(url, request)
         return list(reply.kvs)
 
-    async def put(self, url: str, key: bytes) -> None:
-        """Write a key with an empty value."""
-        await self._change(url, PutRequest(key=key))
+    async def put(self, url: str, key: bytes) -> int:
+        """Write a key with an empty value, and return the revision of that write."""
+        revision: int = (await self._change(url, PutRequest(key=key))).header.revision
+        return revision
+
+    async def delete_all(self, url: str, last_revision: int) -> bool:
+        """Delete all keys, unless one has changed after ``last_revision``. Return whether that was done."""
+        unchanged = Compare(
+            CompareResult.LESS, CompareTarget.MOD, b"\0", range_end=b"\0", mod_revision=last_revision + 1
+        )
+        delete = RequestOp(request_delete_range=DeleteRangeRequest(key=b"\0", range_end=b"\0"))
+        reply: TxnResponse = await self._change(url, TxnRequest(compare=[unchanged], success=[delete]))
+        return reply.succeeded
 
     async def _change(self, url: str, request: Any) -> Any:
         route = route_of(request)

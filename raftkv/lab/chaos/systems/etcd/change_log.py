@@ -1,4 +1,4 @@
-"""The reference change log: every node is watched from its first revision, and all must report the same.
+"""The reference change log: every node is watched for the whole run, and all must report the same.
 
 Each node has a watcher, which connects to its direct URL and resumes after each failure. Every revision has
 at least one change, so a revision that no watcher received is a gap, and the change log is complete exactly
@@ -24,7 +24,7 @@ MODEL = "witnesses"
 
 RETRY_SECONDS = 0.2
 FIRST_REVISION = 1
-"""The revision of an empty store."""
+"""The revision of a new store. A run on a used one begins at the revision at which it has emptied it."""
 
 Revisions = dict[int, tuple[Change, ...]]
 """The changes of each revision, in log order."""
@@ -38,10 +38,11 @@ class NodeWatcher:
     responses.
     """
 
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, first_revision: int = FIRST_REVISION) -> None:
         self.name = name
+        self._first_revision = first_revision
         self.seen: Revisions = {}  # the changes of each revision
-        self.position = FIRST_REVISION  # the watch resumes after this revision
+        self.position = first_revision  # the watch resumes after this revision
         self.compacted: list[tuple[int, int]] = []  # the ranges of revisions lost to compaction
         self.anomalies: list[str] = []
 
@@ -81,7 +82,7 @@ class NodeWatcher:
 
     def skipped_revisions(self) -> list[int]:
         """Return the revisions that the node skipped, although every revision has a change."""
-        absent = [one for one in range(FIRST_REVISION + 1, self.position) if one not in self.seen]
+        absent = [one for one in range(self._first_revision + 1, self.position) if one not in self.seen]
         return [one for one in absent if not any(before < one <= last for before, last in self.compacted)]
 
 
@@ -114,10 +115,12 @@ def merge_observed(watchers: Mapping[str, Revisions]) -> list[ObservedRevision]:
     return sorted(merged, key=lambda one: one.revision)
 
 
-def complete_change_log(observed: Sequence[ObservedRevision]) -> ChangeHistory | None:
+def complete_change_log(
+    observed: Sequence[ObservedRevision], first_revision: int = FIRST_REVISION
+) -> ChangeHistory | None:
     """Return the complete change log, or None if a revision is missing or the nodes disagree on one."""
     revisions = [one.revision for one in observed]
-    first = FIRST_REVISION + 1
+    first = first_revision + 1
     if revisions != list(range(first, first + len(revisions))):
         return None
     return ChangeHistory([change for one in observed for change in one.changes])

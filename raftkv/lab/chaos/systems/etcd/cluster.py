@@ -12,8 +12,9 @@ from raftkv.errors import ConfigError, RaftKvError
 from raftkv.lab.chaos.errors import ChaosError
 from raftkv.lab.chaos.interface import Capability, NodeState
 from raftkv.lab.chaos.systems.etcd.admin import AdminClient
+from raftkv.lab.chaos.systems.etcd.change_log import FIRST_REVISION
 from raftkv.lab.chaos.systems.etcd.credentials import INSECURE, Security, current_credentials, enable_auth
-from raftkv.lab.chaos.systems.etcd.used_keys import mark_end, refuse_foreign_keys
+from raftkv.lab.chaos.systems.etcd.used_keys import empty_the_store, mark_end
 from raftkv.lab.chaos.systems.proxied import LocalNode, LocalSystem, ProxiedSystem
 from raftkv.lab.cluster.fault_client import FaultClient
 from raftkv.lab.cluster.launcher import MemberConfig, Program
@@ -57,6 +58,8 @@ class Cluster(LocalSystem[EtcdNode]):
     disk and clock faults. ``safe_revision`` returns the highest revision that may be compacted, and
     ``compacted`` is the last one that was.
     """
+
+    first_revision = FIRST_REVISION
 
     def __init__(
         self,
@@ -184,6 +187,7 @@ class External(ProxiedSystem):
     Only the links between the clients and its endpoints can have faults. ``up`` means that a node responds.
     """
 
+    first_revision = FIRST_REVISION
     name = "external"
     capabilities = frozenset({Capability.CLIENT_LINKS})
 
@@ -209,20 +213,22 @@ class External(ProxiedSystem):
         return tuple(self._direct)
 
     async def setup(self) -> None:
-        """Start a proxy for each endpoint. Raises ``ChaosError`` if none responds, or if there is data."""
+        """Start a proxy for each endpoint. Raises ``ChaosError`` if one is down, or if there is data."""
         await self._api.open()
         for name, endpoint in self._direct.items():
             port = free_ports(1)[0]
             self.network.add_clients_proxy(name, port, endpoint.host, endpoint.port)
             self._proxied[name] = f"http://{HOST}:{port}"
-        states = [state for state in await self.poll() if state.role]
-        if not states:
-            raise ChaosError(
-                f"none of {', '.join(endpoint.url for endpoint in self._direct.values())} responds"
-            )
+        for endpoint in self._direct.values():
+            try:
+                await self._api.status_patiently(endpoint.url)
+            except RaftKvError as error:
+                advice = "start it, or leave it out of --endpoints"
+                raise ChaosError(f"{endpoint.url} does not respond ({error}); {advice}") from error
+        states = await self.poll()
         serving = next((state for state in states if state.role in ("leader", "follower")), states[0])
         url = self.direct_url(serving.name)
-        await refuse_foreign_keys(self._api, url)
+        self.first_revision = await empty_the_store(self._api, url)
         self._checked_url = url
 
     async def teardown(self) -> None:

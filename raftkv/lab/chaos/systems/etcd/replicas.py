@@ -6,7 +6,6 @@ from functools import partial
 from raftkv.lab.chaos.checks.verdict import violation
 from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.systems.etcd.change_log import (
-    FIRST_REVISION,
     NodeWatcher,
     ObservedRevision,
     agreement,
@@ -63,7 +62,7 @@ class Replicas:
                 for name in [name for name in tasks if name not in system.nodes]:
                     tasks.pop(name).cancel()
                 for name in [name for name in system.nodes if name not in tasks]:
-                    watcher = self._watchers.setdefault(name, NodeWatcher(name))
+                    watcher = self._watchers.setdefault(name, NodeWatcher(name, system.first_revision))
                     tasks[name] = asyncio.create_task(watcher.watch(partial(system.direct_url, name)))
                 await asyncio.sleep(POLL_SECONDS)
         finally:
@@ -110,16 +109,17 @@ class Replicas:
     def conclude(self, record: Record) -> None:
         """Record the changes, and whether all nodes reported the same."""
         observed, watchers = self._observed(), self._watchers.values()
+        record.facts["first_revision"] = self._system.first_revision
         record.changes = [as_line(one) for one in observed]
         problems = [*(text for one in watchers for text in one.anomalies), *skipped(watchers)]
         record.findings.insert(0, agreement(observed, problems))
 
     def change_log(self, record: Record) -> ChangeHistory | None:
         """Return the change log if it has no gap up to the nodes' final revision. Otherwise note that."""
-        log = complete_change_log(self._observed())
+        log = complete_change_log(self._observed(), self._system.first_revision)
         if log is not None and record.ends:
             final_revision = record.ends[0].revision
-            last_logged = log.changes[-1].revision if log.changes else FIRST_REVISION
+            last_logged = log.changes[-1].revision if log.changes else self._system.first_revision
             if 0 < final_revision <= last_logged:
                 return log._replace(compacted=max(end.compact_revision for end in record.ends))
         record.facts["has_incomplete_change_log"] = True

@@ -6,12 +6,13 @@ An older one is foreign if no workload uses its name: someone wrote it during a 
 """
 
 import re
+from collections.abc import Sequence
 from contextlib import suppress
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.errors import ChaosError
 from raftkv.lab.chaos.systems.etcd.admin import AdminClient
-from raftkv.schema.kv import RangeRequest
+from raftkv.schema.kv import KeyValue, RangeRequest
 from raftkv.text.values import plain
 
 END_KEY = b"~raftkv-chaos-run-ended"
@@ -22,23 +23,36 @@ OWN_NAMES = re.compile(
 )
 """Matches the keys that a run writes."""
 
+_DANGER = (
+    "a run deletes keys and compacts the history. "
+    "Use an empty cluster, or delete the keys if nobody needs them"
+)
 
-async def refuse_foreign_keys(api: AdminClient, url: str) -> None:
-    """Raise ``ChaosError`` unless all keys were left by earlier runs."""
+
+async def empty_the_store(api: AdminClient, url: str) -> int:
+    """Delete what earlier runs have left, with its history. Return the revision that precedes the run.
+
+    The checks need every change since the store was empty, and an earlier run may have compacted some.
+    Raises ``ChaosError``, and changes nothing, unless all keys were left by earlier runs.
+    """
     try:
-        ends = await api.read(url, RangeRequest(key=END_KEY))
-        since = ends[0].mod_revision + 1 if ends else 0
-        newer = RangeRequest(key=b"\0", range_end=b"\0", limit=1, keys_only=True, min_mod_revision=since)
-        if not (foreign := await api.read(url, newer)):
-            older = await api.read(url, RangeRequest(key=b"\0", range_end=b"\0", keys_only=True))
-            foreign = [one for one in older if not OWN_NAMES.fullmatch(one.key)]
+        keys = await api.read(url, RangeRequest(key=b"\0", range_end=b"\0", keys_only=True))
+        if foreign := _foreign(keys):
+            raise ChaosError(f"{url} holds keys, such as {plain(foreign[0].key)}, and {_DANGER}")
+        if not await api.delete_all(url, max((one.mod_revision for one in keys), default=0)):
+            raise ChaosError(f"someone is writing to {url}, and {_DANGER}")
+        revision = await api.put(url, END_KEY)
+        await api.compact(url, revision)
+    except ChaosError:
+        raise
     except RaftKvError as error:
-        raise ChaosError(f"the keys of {url} cannot be read: {error}") from error
-    if foreign:
-        raise ChaosError(
-            f"{url} holds keys, such as {plain(foreign[0].key)}, and a run deletes keys and compacts the "
-            "history. Use an empty cluster, or delete the keys if nobody needs them"
-        )
+        raise ChaosError(f"{url} cannot be prepared for a run: {error}") from error
+    return revision - 1
+
+
+def _foreign(keys: Sequence[KeyValue]) -> list[KeyValue]:
+    end = next((one.mod_revision for one in keys if one.key == END_KEY), 0)
+    return [one for one in keys if one.mod_revision > end or not OWN_NAMES.fullmatch(one.key)]
 
 
 async def mark_end(api: AdminClient, url: str) -> None:

@@ -9,10 +9,10 @@ from operator import attrgetter, itemgetter
 from typing import Any, NamedTuple
 
 from raftkv.lab.chaos.record import Record, Symptom
+from raftkv.lab.chaos.report.requests import request_of
 from raftkv.lab.chaos.report.wording import (
     check_sentence,
     check_title,
-    culprit,
     rule_lines,
     run_title,
     shown_violation,
@@ -53,10 +53,9 @@ def diagram(record: Record, network: MessageNetwork, calls: Sequence[NodeCall], 
     moment, lane = stopped, None  # when and at which node the failure is drawn
     symptom = record.symptom
     if violation := shown_violation(record):
-        finding, operations = violation
-        operation = operations[-1] if symptom and symptom.operations else culprit(operations)
-        moment = min(stopped, operation.returned or operation.call)
-        lane = next((lanes.index(call.node) for call in calls if call.sent == operation.call), None)
+        finding, moment = violation.finding, min(stopped, violation.moment)
+        if (wrong := violation.wrong) and (request := request_of(record.operations, wrong)):
+            moment, lane = min(stopped, wrong.returned or wrong.call), lanes.index(request.node)
 
     if symptom and symptom.is_stall:
         moment = min(stopped, symptom.begin + STALL_SECONDS)

@@ -89,4 +89,11 @@ async def record_run(
     decide: Callable[[], None],
 ) -> None:
     """Run a script on the nodes, check the history, and write ``out``. ``decide`` sets the verdict."""
-    await Run(_components(clients, record.facts["node"]), record).run_into(out, work, decide)
+    diagnosis = Diagnosis(clients.network)
+
+    def explain(record: Record) -> None:
+        if record.verdict is RunVerdict.FAILED:
+            diagnosis.conclude(record)
+
+    parts = _components(clients, record.facts["node"])._replace(explain=explain)
+    await Run(parts, record).run_into(out, work, decide)

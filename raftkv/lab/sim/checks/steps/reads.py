@@ -1,14 +1,17 @@
 """Step checks of the read path above the core: the read barrier, and the requests that must pass it."""
 
 from collections.abc import Awaitable, Callable
-from typing import Any, NamedTuple, Unpack
+from functools import partial
+from math import inf, nextafter
+from typing import Any, NamedTuple
 
 from raftkv.lab.invariants.hooks import intercept
+from raftkv.lab.invariants.ledger import Step
 from raftkv.lab.sim.api.check_calls import AUTH_READS
 from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.checks.steps.base import StepCheck
 from raftkv.lab.sim.failure import FactFields
-from raftkv.lab.sim.world.calls import ClientStream
+from raftkv.lab.sim.world.calls import ApiCall, ClientStream
 from raftkv.lab.sim.world.handlers import on
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import ReadState
@@ -27,11 +30,26 @@ class Arrival(NamedTuple):
     rounds: int
 
 
+class _Objection(NamedTuple):
+    """Why a read must not be served, and the index that it would miss, if there is one."""
+
+    check: str
+    problem: str
+    log_index: int = 0
+
+
 class _Contexts(set[tuple[int, int]]):
     """Each member and ReadIndex context that it has used, across all its incarnations."""
 
     def __init__(self, _world: World) -> None:
         super().__init__()
+
+
+class Readers:
+    """The check of each member's latest incarnation."""
+
+    def __init__(self, _world: World) -> None:
+        self.by_member: dict[int, ReadCheck] = {}
 
 
 class ReadCheck(StepCheck):
@@ -43,6 +61,7 @@ class ReadCheck(StepCheck):
     def start(self) -> None:
         self._arrivals: dict[ClientStream, Arrival] = {}
         self._contexts = self.world.get(_Contexts)
+        self.world.get(Readers).by_member[self.member.number] = self
         self._rounds: dict[int, int] = {}  # by context: the round's number, from 0
         self._indexes: dict[int, int] = {}  # by round: its read index
         self.waiting: list[float] = []
@@ -56,28 +75,38 @@ class ReadCheck(StepCheck):
         """Return the record of a read that arrives now."""
         return Arrival(self.committed.end, len(self._rounds))
 
-    def check(self, arrival: Arrival, what: str, **facts: Unpack[FactFields]) -> None:
-        """Fail the run unless a read that came at ``arrival`` may be served now.
+    def call_misled_by(self, step: Step) -> ApiCall | None:
+        """Return the oldest waiting read to which a step of the core has given too low a read index."""
+        for context, index in (read for ready in step.effects for read in ready.reads):
+            for stream, arrival in self._arrivals.items():
+                is_in_round = arrival.rounds <= self._rounds.get(context, -1)
+                if is_in_round and index < arrival.committed and stream.call.clock_after is None:
+                    return stream.call
+        return None
+
+    def check(self, arrival: Arrival, what: str, facts: Callable[[], FactFields] = FactFields) -> None:
+        """Fail the run unless a read that came at ``arrival`` may be served now."""
+        if objection := self._objection(arrival, what):
+            self._reject(objection, facts())
+
+    def _objection(self, arrival: Arrival, what: str) -> _Objection | None:
+        """Say why a read that came at ``arrival`` must not be served now, or return None.
 
         The member must have applied all that was committed before the read arrived, and also the read index
         of some ReadIndex round that began after it. ``probe.index`` is its applied index.
         """
         if self.probe.index < arrival.committed:
-            facts["log_index"] = arrival.committed
-            self.fail(
-                STALE,
-                f"served {what} although index {arrival.committed} was committed before it arrived",
-                **facts,
-            )
-            return
+            problem = f"served {what} although index {arrival.committed} was committed before it arrived"
+            return _Objection(STALE, problem, arrival.committed)
         for number in range(arrival.rounds, len(self._rounds)):
             if number in self._indexes and self._indexes[number] <= self.probe.index:
-                return
-        self.fail(
-            ROUND,
-            f"served {what} without applying the index of a ReadIndex round that began after it",
-            **facts,
-        )
+                return None
+        problem = f"served {what} without applying the index of a ReadIndex round that began after it"
+        return _Objection(ROUND, problem)
+
+    def _reject(self, objection: _Objection, facts: FactFields) -> None:
+        facts["log_index"] = objection.log_index
+        self.fail(objection.check, objection.problem, **facts)
 
     def _request_index(self, request_index: Callable[[int], None], context: int) -> None:
         """Give a new ReadIndex round its number, and check that its context has never been used before."""
@@ -103,7 +132,10 @@ class ReadCheck(StepCheck):
             await wait()
         finally:
             self.waiting.remove(since)
-        self.check(arrival, "a linearizable read")
+        if objection := self._objection(arrival, "a linearizable read"):
+            # The barrier does not know its requests. If one is answered now, that check fails first.
+            loop = self.world.loop
+            loop.call_world_at(nextafter(loop.now, inf), self._reject, objection, FactFields())
 
     def _opened(self, stream: ClientStream) -> None:
         if _is_linearizable_read(stream.call.request):
@@ -117,7 +149,7 @@ class ReadCheck(StepCheck):
         if isinstance(call.request, LeaseTimeToLiveRequest) and not response.grantedTTL:
             return  # no keys were read here; ``LeaseCheck`` checks the leader's part
         name = type(call.request).__name__
-        self.check(arrival, f"a {name}", **call.facts())
+        self.check(arrival, f"a {name}", partial(call.facts, answer=response))
         if isinstance(call.request, RangeRequest | TxnRequest) and response.header is not None:
             revision = response.header.revision
             least = history_of(self.world).states[arrival.committed].store.revision
@@ -125,7 +157,7 @@ class ReadCheck(StepCheck):
                 problem = (
                     f"served a {name} at revision {revision}, but {least} was committed before it arrived"
                 )
-                self.fail(STALE, problem, **call.facts(revision=least))
+                self.fail(STALE, problem, **call.facts(revision=least, answer=response))
 
 
 def _is_linearizable_read(request: Any) -> bool:

@@ -40,4 +40,8 @@ class StartCheck(StepCheck):
 
     def _responded(self, stream: ClientStream, response: object) -> None:
         if not (self.has_caught_up or isinstance(stream.call.request, StatusRequest)):
-            self.fail(CHECK, "answered before it had caught up since its start", **stream.call.facts())
+            self.fail(
+                CHECK,
+                "answered before it had caught up since its start",
+                **stream.call.facts(answer=response),
+            )

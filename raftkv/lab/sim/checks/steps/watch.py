@@ -2,13 +2,12 @@
 
 from collections.abc import Iterator
 
-from raftkv.lab.sim.api.check_watches import NO_WATCH, WatchFollower
+from raftkv.lab.sim.api.check_watches import NO_WATCH, CreatedWatch
 from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.checks.steps.base import StepCheck
-from raftkv.lab.sim.world.calls import ClientStream
+from raftkv.lab.sim.world.calls import ApiCall, ClientStream
 from raftkv.lab.sim.world.handlers import on
-from raftkv.schema.watch import WatchCreateRequest, WatchResponse
-from raftkv.text.values import plain
+from raftkv.schema.watch import WatchResponse
 
 EVENTS = "watch events"
 PROGRESS = "watch progress"
@@ -18,7 +17,7 @@ class WatchCheck(StepCheck):
     """Follows the watches of one incarnation, be they synced, unsynced or continued after a snapshot."""
 
     def start(self) -> None:
-        self._streams: dict[ClientStream, tuple[Iterator[WatchCreateRequest], dict[int, WatchFollower]]] = {}
+        self._streams: dict[ClientStream, tuple[Iterator[ApiCall], dict[int, CreatedWatch]]] = {}
         """For each stream: its create requests that are not answered yet, and its watches by id."""
         on(self.probe.connection, "responded", self._responded)
 
@@ -27,8 +26,8 @@ class WatchCheck(StepCheck):
         if not isinstance(response, WatchResponse):
             return
         if stream not in self._streams:
-            requests = (call.request for call in stream.arrived)  # this also sees those that arrive later
-            creates = (request.create_request for request in requests if request.create_request)
+            # This generator also sees the requests that arrive later.
+            creates = (call for call in stream.arrived if call.request.create_request)
             self._streams[stream] = (creates, {})
         self._check(stream, response)
 
@@ -37,33 +36,32 @@ class WatchCheck(StepCheck):
         creates, watches = self._streams[stream]
         number = response.watch_id
         revision = response.header.revision if response.header else 0
-        events = history_of(self.world).events
         is_stream_progress = number == NO_WATCH and not response.events
         if response.created:  # each request gets one such response, in order
-            watch = WatchFollower(next(creates), revision, events)
+            watch = CreatedWatch(next(creates), revision, history_of(self.world))
             if not response.canceled:
                 watches[number] = watch
         elif response.canceled:
             if (ended := watches.pop(number, None)) and response.compact_revision:
-                self._refute(EVENTS, stream, ended, ended.on_compacted(response.compact_revision))
+                self._refute(EVENTS, response, ended, ended.on_compacted(response.compact_revision))
         elif number not in watches and not is_stream_progress:
-            self.fail(EVENTS, f"sent a response for watch {number}, which is not open")
+            self.fail(
+                EVENTS,
+                f"sent a response for watch {number}, which is not open",
+                **stream.call.facts(answer=response),
+            )
         elif response.events:
-            self._refute(EVENTS, stream, watches[number], watches[number].on_events(response))
+            self._refute(EVENTS, response, watches[number], watches[number].on_events(response))
         elif revision > (current := self.node.machine.store.revision):
-            self.fail(PROGRESS, f"announced progress to revision {revision}, but is at revision {current}")
+            problem = f"announced progress to revision {revision}, but is at revision {current}"
+            self.fail(PROGRESS, problem, **stream.call.facts(answer=response))
         else:
             addressed = watches.values() if number == NO_WATCH else [watches[number]]
             for watch in addressed:
-                self._refute(PROGRESS, stream, watch, watch.on_progress(revision))
+                self._refute(PROGRESS, response, watch, watch.on_progress(revision))
 
-    def _refute(self, check: str, stream: ClientStream, watch: WatchFollower, problem: str) -> None:
+    def _refute(self, check: str, response: WatchResponse, watch: CreatedWatch, problem: str) -> None:
         """Fail the run with ``problem``, which a method of ``watch`` has returned, unless that is ""."""
         if problem:
-            self.fail(
-                check,
-                f"served a watch that {problem}",
-                client=stream.call.client,
-                request=plain(watch.request),
-                revision=watch.due_revision,
-            )
+            facts = watch.call.facts(revision=watch.due_revision, answer=response)
+            self.fail(check, f"served a watch that {problem}", **facts)

@@ -6,6 +6,7 @@ from raftkv.lab.chaos.clients.calls import check_registers
 from raftkv.lab.chaos.systems.maelstrom.history import NodeCall
 from raftkv.lab.chaos.systems.maelstrom.protocol import ProtocolError, check_reply, excerpt, parse
 from raftkv.lab.checkers import Validity
+from raftkv.lab.checkers.wrong_answer import first_wrong_answer
 
 pytestmark = pytest.mark.slow
 
@@ -57,18 +58,16 @@ def test_a_missing_key_and_a_failed_comparison_are_observations(exchange):
 def test_a_value_of_another_type_is_a_wrong_answer(value):
     verdict = check_registers(history(WRITTEN, read(value))).verdict
     assert verdict.validity is Validity.INVALID
-    assert verdict.anomalies[0].text.isascii()
+    assert verdict.reason.startswith(("no operation could have written", "no order"))
 
 
 def test_the_earliest_wrong_answer_is_reported_with_its_context():
     other_key = ({"type": "read", "key": 2}, {"type": "read_ok", "value": 9})
     calls = history((other_key[0], 20), WRITTEN, (CAS, {"type": "cas_ok"}), read(5), read(77), other_key)
-    assert check_registers(calls).verdict.anomalies[0].text.splitlines() == [
-        "3.000 s to 3.500 s, c3 asks n1: read key 1 -> 5",
-        "other requests on that key:",
-        "  1.000 s to 1.500 s, c1 asks n1: write key 1 value 5 -> ok",
-        "  2.000 s to 2.500 s, c2 asks n1: cas key 1 from 5 to 6 -> ok",
-    ]
+    finding = check_registers(calls)
+    first = first_wrong_answer(finding.records, finding.model, finding.verdict)
+    assert [one.call for one in (*first.certificate.others, first.operation)] == [1, 2, 3]
+    assert (first.operation.input, first.operation.output) == (("read", 1), 5)
 
 
 @pytest.mark.parametrize(
