@@ -11,18 +11,18 @@ from raftkv.lab.sim.report.timeline import record_timeline
 from raftkv.lab.sim.search.campaign import Job
 from raftkv.lab.sim.search.tiers import Tier
 
+MAX_SEEDS = 60
+
 BLAMED = {"R4": "get|read|range|txn|list", "Z5": "lock|campaign", "T4": "watch"}
 """Mutants that give a wrong answer to a read, a lock and a watch, with the words of such requests."""
 
 
-def marked_request(name):
-    """Check the page of the first run that fails with a mutant. Return the request that it marks, or None."""
-    found = search(MutantSearch(name, seconds=math.inf, max_seeds=2000))
-    assert found.check, f"{name} was not found"
-    if Job().plan(found.seed).tier is Tier.CORE:  # bare cores have no clients
+def marked_request(name, seed):
+    """Check the page of a seed with a mutant. Return the request that it marks, or None."""
+    if Job().plan(seed).tier is Tier.CORE:  # bare cores have no clients
         return None
     with installed(mutant_named(name)):
-        result, document = record_timeline(Job().scenario(found.seed))
+        result, document = record_timeline(Job().scenario(seed))
     facts = result.facts
     marked = [one for one in document["operations"] if one.get("wrong")]
     assert len(marked) == bool(facts.client), (result.check, facts)
@@ -41,7 +41,7 @@ def marked_request(name):
 @pytest.mark.slow
 @pytest.mark.parametrize("name", BLAMED)
 def test_a_stale_read_a_lock_and_a_watch_are_marked_with_their_answer(name):
-    wrong = marked_request(name)
+    wrong = next(filter(None, (marked_request(name, seed) for seed in range(MAX_SEEDS))))
     assert any(word in wrong["text"].lower() for word in BLAMED[name].split("|")), wrong
     assert wrong["answer"]
 
@@ -49,4 +49,6 @@ def test_a_stale_read_a_lock_and_a_watch_are_marked_with_their_answer(name):
 @pytest.mark.long
 @pytest.mark.parametrize("name", BY_ID)
 def test_the_page_of_every_mutant_marks_only_what_its_check_has_named(name):
-    marked_request(name)
+    found = search(MutantSearch(name, seconds=math.inf, max_seeds=2000))
+    assert found.check, f"{name} was not found"
+    marked_request(name, found.seed)

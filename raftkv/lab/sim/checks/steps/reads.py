@@ -86,22 +86,22 @@ class ReadCheck(StepCheck):
 
     def check(self, arrival: Arrival, what: str, facts: Callable[[], FactFields] = FactFields) -> None:
         """Fail the run unless a read that came at ``arrival`` may be served now."""
-        if objection := self._objection(arrival, what):
+        if objection := self._objection(arrival, f"served {what}"):
             self._reject(objection, facts())
 
-    def _objection(self, arrival: Arrival, what: str) -> _Objection | None:
+    def _objection(self, arrival: Arrival, action: str) -> _Objection | None:
         """Say why a read that came at ``arrival`` must not be served now, or return None.
 
         The member must have applied all that was committed before the read arrived, and also the read index
         of some ReadIndex round that began after it. ``probe.index`` is its applied index.
         """
         if self.probe.index < arrival.committed:
-            problem = f"served {what} although index {arrival.committed} was committed before it arrived"
+            problem = f"{action} although index {arrival.committed} was committed before it arrived"
             return _Objection(STALE, problem, arrival.committed)
         for number in range(arrival.rounds, len(self._rounds)):
             if number in self._indexes and self._indexes[number] <= self.probe.index:
                 return None
-        problem = f"served {what} without applying the index of a ReadIndex round that began after it"
+        problem = f"{action} without applying the index of a ReadIndex round that began after it"
         return _Objection(ROUND, problem)
 
     def _reject(self, objection: _Objection, facts: FactFields) -> None:
@@ -132,8 +132,8 @@ class ReadCheck(StepCheck):
             await wait()
         finally:
             self.waiting.remove(since)
-        if objection := self._objection(arrival, "a linearizable read"):
-            # The barrier does not know its requests. If one is answered now, that check fails first.
+        if objection := self._objection(arrival, "passed a read barrier"):
+            # The member may wait for itself. If a client is answered now, that check fails first.
             loop = self.world.loop
             loop.call_world_at(nextafter(loop.now, inf), self._reject, objection, FactFields())
 
