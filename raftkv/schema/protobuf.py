@@ -100,10 +100,10 @@ def varint(number: int) -> bytes:
 
 
 @cache
-def encoder_of(cls: type) -> Encode:
-    """Generate the encoder for a message class."""
+def encoder_of(cls: type, layout: Layout | None = None) -> Encode:
+    """Generate the encoder for a message class, or for its rows."""
     namespace: dict[str, Any] = {}
-    lines, encoding = _encode_fields(cls, None, namespace)
+    lines, encoding = _encode_fields(cls, layout, namespace)
     encode_fields: Encode = make_function(
         f"encode_{cls.__name__}", "message", [*lines, f"return {encoding}"], namespace
     )

@@ -13,7 +13,7 @@ from raftkv.server.etcd_format.bolt import BoltWriter
 from raftkv.server.etcd_format.buckets import LeaseRecord, RoleRecord, UserRecord
 from raftkv.server.state.mvcc.slicing import batches
 from raftkv.server.state.mvcc.store import FIRST_REVISION
-from raftkv.server.state.mvcc.versions import KEY, MOD, SUB, VERSION, to_key_value
+from raftkv.server.state.mvcc.versions import KEY, KEY_VALUES, MOD, SUB, VERSION
 from raftkv.server.state.state import State
 
 STEP_PAIRS = 400
@@ -89,14 +89,14 @@ class EtcdView:
         compacted = self._compact_revision
         batches = self._store.versions() if compacted > FIRST_REVISION else ()
         older = yield from _sort([one for one in batch if one[MOD] < compacted] for batch in batches)
-        last, encode_pair = FIRST_REVISION, encoder_of(KeyValue)
+        last, encode_pair = FIRST_REVISION, encoder_of(KeyValue, KEY_VALUES)
         for version in chain(older, self._store.changes()):
             last = version[MOD]
             key = buckets.REVISION.pack(last, buckets.SEPARATOR, version[SUB])
             if version[VERSION]:
-                yield key, encode_pair(to_key_value(version))
+                yield key, encode_pair(version)
             else:
-                yield key + buckets.TOMBSTONE, encode_pair(KeyValue(version[KEY]))
+                yield key + buckets.TOMBSTONE, encode(KeyValue(version[KEY]))
         if last < self._revision:  # etcdutl takes the revision from the last key, and marks a bump this way
             yield _revision_key(self._revision), b""
 

@@ -1,8 +1,9 @@
 """Batching of lease renewals: those that a follower forwards, and those of the leader's own clients.
 
-An RPC, or a confirmation of leadership, costs far more than a renewal does. So while one is in flight,
-further renewals are collected, and they leave together when it ends. A renewal never joins a batch that has
-left: the leader must confirm its leadership after the renewal arrived (see ``tasks.lessor``).
+An RPC, or a confirmation of leadership, costs far more than a renewal does. So the renewals of one iteration
+of the event loop leave together, and while a batch is in flight, further ones wait for its end. A renewal
+never joins a batch that has left: the leader must confirm its leadership after the renewal arrived (see
+``tasks.lessor``).
 
 A follower's batch is one attempt. Each renewal keeps its own deadline and retries in ``LeaderRpc``.
 """
@@ -30,7 +31,7 @@ class _Batch(NamedTuple):
     leader: int
     leases: list[int]
     results: list[asyncio.Future[int | None]]
-    timer: asyncio.TimerHandle
+    timer: asyncio.Handle
     loop: asyncio.AbstractEventLoop
 
     def is_awaited(self) -> bool:
@@ -56,13 +57,17 @@ class RenewalBatcher:
             self._flush()
         if self._open is None:
             loop = asyncio.get_running_loop()
-            ahead = sum(batch.leader == leader for batch in self._in_flight.values())
-            timer = loop.call_later(MAX_DELAY_SECONDS * max(1, ahead), self._flush)
+            timer: asyncio.Handle
+            if self._in_flight:
+                ahead = sum(batch.leader == leader for batch in self._in_flight.values())
+                timer = loop.call_later(MAX_DELAY_SECONDS * max(1, ahead), self._flush)
+            else:
+                timer = loop.call_soon(self._flush)
             self._open = _Batch(leader, [], [], timer, loop)
         result: asyncio.Future[int | None] = self._open.loop.create_future()
         self._open.leases.append(lease)
         self._open.results.append(result)
-        if not self._in_flight or len(self._open.leases) == MAX_BATCH_LEASES:
+        if len(self._open.leases) == MAX_BATCH_LEASES:
             self._flush()
         return result
 

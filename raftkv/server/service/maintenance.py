@@ -66,7 +66,7 @@ BLOB_BYTES = 32 * 1024
 LEADER_POLL_SECONDS = 0.01
 """Interval at which ``move_leader`` polls the leader: no event reports an aborted transfer."""
 
-READ_BYTES = 8 * BLOB_BYTES
+READ_BYTES = 32 * BLOB_BYTES
 
 
 REPACK_BLOCKS = 16

@@ -50,6 +50,11 @@ class Follower:
             raise PeerUnavailable("no answer") from None
 
     async def renew(self, *leases):
+        """Renew the first lease, and the others once it has left. Return their tasks."""
+        first = await self.renew_together(*leases[:1])
+        return [*first, *await self.renew_together(*leases[1:])] if leases[1:] else first
+
+    async def renew_together(self, *leases):
         tasks = [asyncio.create_task(self.rpc.call_with_retry(KeepAlive(lease))) for lease in leases]
         await settle()
         return tasks
@@ -78,6 +83,15 @@ async def test_single_renewal_leaves_immediately_in_the_form_that_every_version_
     assert follower.sent == [(2, KeepAlive(7))]
     await follower.respond(0, 60)
     assert await task == 60
+
+
+@on_virtual_time
+async def test_renewals_that_arrive_together_leave_together():
+    follower = Follower()
+    tasks = await follower.renew_together(7, 8)
+    assert follower.sent == [(2, KeepAliveBatch([7, 8]))]
+    await follower.respond(0, [70, 80])
+    assert [task.result() for task in tasks] == [70, 80]
 
 
 @on_virtual_time
@@ -255,9 +269,9 @@ async def test_renewals_of_different_ages_share_a_batch_and_keep_their_deadlines
     follower.leader = 2
     follower.rpc.leader_changed()
     await asyncio.sleep(1)
-    assert follower.sent == [(2, KeepAlive(0)), (2, KeepAliveBatch([1, 2, 3]))]
+    assert follower.sent == [(2, KeepAliveBatch([0, 1, 2, 3]))]
     await asyncio.sleep(3.5)
-    await follower.respond(1, [60, 60, 60])
+    await follower.respond(0, [60, 60, 60, 60])
     results = await asyncio.gather(*tasks, return_exceptions=True)
     assert list(map(type, results)) == [RequestTimedOut, RequestTimedOut, int, int]
     follower.rpc.stop()

@@ -208,6 +208,11 @@ class Connection:
             if kind == FrameType.DATA and stream_id in self._open:
                 self._receive(self._open[stream_id], payload)
 
+    def send_data(self, stream_id: int, data: memoryview) -> None:
+        """See ``StreamConnection``."""
+        if stream_id in self._open:
+            self._receive(self._open[stream_id], bytes(data))
+
     def send_last(self, data: bytes) -> None:
         """See ``StreamConnection``."""
         self.send(data)

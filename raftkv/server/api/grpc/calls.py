@@ -32,7 +32,14 @@ from raftkv.server.api.grpc.long_responses import LongResponses
 from raftkv.server.api.grpc.message_reader import ENCODINGS, Compressed, MessageReader, decompress, prefix
 from raftkv.server.api.grpc.receivers import Running, StreamCall, UnaryCall, report_bug, start_task
 from raftkv.server.api.grpc.sender import Sender
-from raftkv.server.api.grpc.stream import DiscardReceiver, PreparedCall, Receiver, StartCall, Stream
+from raftkv.server.api.grpc.stream import (
+    YIELD_AFTER_BYTES,
+    DiscardReceiver,
+    PreparedCall,
+    Receiver,
+    StartCall,
+    Stream,
+)
 from raftkv.server.api.grpc.watch_messages import WatchMessages
 from raftkv.server.api.response_items import SMALL_RESPONSE_ITEMS, item_count
 from raftkv.server.api.routes import AnyRoute, DuplexRoute, Route, Routes, StreamRoute
@@ -190,12 +197,12 @@ class GrpcCalls:
         """
         if item_count(response) > SMALL_RESPONSE_ITEMS:
             return response
-        if is_small:
-            self._node.scheduler.record_small_request(response)
         message = protobuf.encode(response)
         size = len(message)
         call.count_response(size)
-        return None if stream.answer(replies.HEADERS, prefix(size) + message, replies.OK) else message
+        if is_small and size <= YIELD_AFTER_BYTES:  # or its own slices would back off for it
+            self._node.scheduler.record_small_request(response)
+        return None if stream.answer(replies.HEADERS, prefix(size), message, replies.OK) else message
 
     async def _decode(self, route: AnyRoute, data: bytes | RaftKvError, stream: Stream) -> Any:
         """Decompress and decode a request, or raise ``data`` if it is an error."""
@@ -291,7 +298,9 @@ class GrpcCalls:
                     return
                 await reader.wait()
                 continue
-            request = await self._decode(route, data, stream)
+            request: Any = decode_small(protobuf.decode, route.request, data)
+            if request is None:
+                request = await self._decode(route, data, stream)
             call.count_request(len(data))
             yield request
 

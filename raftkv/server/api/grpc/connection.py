@@ -111,7 +111,7 @@ class Http2Connection(asyncio.Protocol):
         self._headers = HeaderDecoder(calls, limits)
         self._block: list[bytes] = []  # fragments of an incomplete header block
         self._block_of = (0, 0)  # that block's stream id and flags
-        self._outgoing: list[bytes] = []
+        self._outgoing: list[bytes | memoryview] = []
         self._table_size = DEFAULT_TABLE_SIZE  # of the client's HPACK decoder, which stays empty
         self._owes_size_update = False
         self._resets = 0  # the part of MAX_RESET_BURST that is used up
@@ -440,6 +440,14 @@ class Http2Connection(asyncio.Protocol):
         if not self._outgoing:
             self._loop.call_soon(self._flush)
         self._outgoing.append(self._with_size_update(data) if self._owes_size_update else data)
+
+    def send_data(self, stream_id: int, data: memoryview) -> None:
+        """Like ``send``, for data that is still to be put into DATA frames. It is copied only once."""
+        if not self._outgoing:
+            self._loop.call_soon(self._flush)
+        for start in range(0, len(data), self.max_frame):
+            payload = data[start : start + self.max_frame]
+            self._outgoing += (frames.frame_header(len(payload), FrameType.DATA, 0, stream_id), payload)
 
     def send_last(self, data: bytes) -> None:
         """Like ``send``, but write immediately if no other stream could add frames in this iteration."""

@@ -29,6 +29,8 @@ class Sender:
             pieces += (prefix(len(message)), message)
             self._call.count_response(len(message))
         data = b"".join(pieces)
+        if data and not self._stream.headers_sent:
+            self._stream.begin(replies.HEADERS)
         return b"" if data and self._stream.send_now(data) else data
 
     async def send(self, messages: Iterable[list[bytes] | None]) -> None:

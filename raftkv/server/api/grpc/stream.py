@@ -71,6 +71,9 @@ class StreamConnection(Protocol):
     def send(self, data: bytes) -> None:
         """Send frames."""
 
+    def send_data(self, stream_id: int, data: memoryview) -> None:
+        """Send data in as many DATA frames as it needs."""
+
     def send_last(self, data: bytes) -> None:
         """Send frames after which their stream has nothing to send for now."""
 
@@ -144,14 +147,14 @@ class Stream:
         finally:
             self._connection.add_queued_calls(-1)
 
-    def answer(self, headers: bytes, data: bytes, trailers: bytes) -> bool:
+    def answer(self, headers: bytes, prefix: bytes, message: bytes, trailers: bytes) -> bool:
         """Send a complete response and end the stream, or return False if flow control does not allow it."""
-        size = len(data)
+        size = len(prefix) + len(message)
         connection = self._connection
         if size > self.window or not connection.can_send(size):
             return False
         connection.window -= size  # the stream's own window no longer matters
-        connection.end(self, frames.response(self.id, headers, data, trailers))
+        connection.end(self, frames.response(self.id, headers, prefix + message, trailers))
         return True
 
     def begin(self, headers: bytes) -> None:
@@ -183,17 +186,16 @@ class Stream:
         connection = self._connection
         sent = 0
         for piece in pieces:
-            position, size = 0, len(piece)
-            while position < size:
-                count = min(size - position, self.window, connection.window, connection.max_frame)
+            rest = memoryview(piece)
+            while rest:
+                count = min(len(rest), self.window, connection.window, YIELD_AFTER_BYTES - sent)
                 if count <= 0 or connection.is_paused:
                     await self._wait_for_window(write_seconds)
                     continue
                 self._window_delta -= count
                 connection.window -= count
-                data = piece[position : position + count]
-                connection.send(frames.data_frame(self.id, data))
-                position += count
+                connection.send_data(self.id, rest[:count])
+                rest = rest[count:]
                 sent += count
                 if sent >= YIELD_AFTER_BYTES:
                     sent = 0
