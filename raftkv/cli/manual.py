@@ -1,7 +1,8 @@
 """``raftkv manual``: the command reference, generated from the parser so that the two always agree.
 
-It has three formats: text for a terminal, Markdown (docs/reference.md) and a man page (docs/man/raftkv.1).
-Tests check that the two files are up to date. Options that several subcommands share are described once.
+It has three formats: text for a terminal, Markdown (docs/reference/commands.md) and a man page
+(docs/man/raftkv.1). Tests check that the two files are up to date. Options that several subcommands share are
+described once.
 """
 
 import argparse

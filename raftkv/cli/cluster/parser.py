@@ -76,7 +76,7 @@ def _add_up(subparsers: Any) -> None:
     add("--core", type=may_be_empty, metavar="FILE:CLASS", help=text)
     text = "run --core only on these members, and the built-in core on the others (default: all)"
     add("--core-on", metavar="NAME,...", help=text)
-    text = "Any flag of serve applies to all members, and is remembered; '' resets it. For example:"
+    text = "Any flag of serve applies to all members, and is remembered; '' resets it. Common ones follow."
     group = up.add_argument_group("flags of serve", text)
     for name, metavar, text in (
         ("quota-backend-bytes", "N", "storage quota in bytes (default: 2 GiB)"),
@@ -191,7 +191,7 @@ def _add_process_faults(subparsers: Any) -> None:
         hidden = _add_other_serve_flags if name == "restart" else None
         parser = subcommand(subparsers, name, text, run, *_CLUSTER, add_hidden=hidden)
         parser.add_argument("names", nargs="+", type=local_member, metavar="NAME", help=names_help)
-    text = "Any flag of serve applies to this start only. For example:"
+    text = "Any flag of serve applies to this start only. Common ones follow."
     add = partial(_add_serve_flag, subparsers.choices["restart"].add_argument_group("flags of serve", text))
     text = "after a loss of quorum, stop the others, and turn this member's data into a new cluster"
     add("force-new-cluster", action="store_const", const="true", help=text)
