@@ -102,9 +102,13 @@ def _differs(call: ApiCall, expected: Any, *, log_index: int = 0, revision: int 
 
 
 def _text(result: Any) -> str:
+    """Describe a result in the model's form. Of its header, that form has only the revision."""
     if isinstance(result, SnapshotResponse):
         return f"a backup of {len(result.blob)} bytes"
-    return f"the error {result.__name__}" if is_error(result) else plain(result)
+    if is_error(result):
+        return f"the error {result.__name__}"
+    header = getattr(result, "header", None)
+    return plain(replace(result, header=f"at revision {header.revision}") if header else result)
 
 
 def _observed(call: ApiCall) -> Any:
