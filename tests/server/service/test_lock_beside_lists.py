@@ -48,6 +48,9 @@ async def test_the_lock_service_uses_only_the_lane_for_keys(node, lanes, past_ho
     await services.grant(1, 2)
     held = await services.lock.lock(LockRequest(b"m", 1))
     waiter = await waiting(services.lock.lock(LockRequest(b"m", 2)))
+    async with asyncio.timeout(60):  # the waiter's read may first back off for the holder's, by the clock
+        while not node.metrics.watch_streams:
+            await asyncio.sleep(0.001)
     await services.lock.unlock(UnlockRequest(held.key))
     await asyncio.wait_for(waiter, 60)
     assert lanes == {Lane.KEY}
