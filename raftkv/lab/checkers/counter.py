@@ -3,10 +3,9 @@
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from raftkv.lab.checkers.failed_operations import UNLESS_FAILED
 from raftkv.lab.checkers.history import NEVER, Operation, Outcome, returned, unanswered
 from raftkv.lab.checkers.values import show
-from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict, one_of_each
+from raftkv.lab.checkers.verdict import UNLESS_FAILED, Anomaly, Validity, Verdict, one_of_each
 
 _CALL, _RETURN = 0, 1
 """The two moments of an operation, in the order that they have at equal times."""

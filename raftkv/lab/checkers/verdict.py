@@ -7,6 +7,8 @@ from typing import Any, NamedTuple
 from raftkv.lab.checkers.history import Operation
 from raftkv.lab.checkers.words import describe
 
+UNLESS_FAILED = "unless what is recorded as failed took effect"
+
 
 class Validity(Enum):
     """The three verdicts. ``UNKNOWN`` (the budget was spent, or nothing was checked) is never a pass."""

@@ -5,9 +5,9 @@ import pytest
 from raftkv.cli.main import main
 from raftkv.lab.checkers import Operation, Outcome, Validity, check
 from raftkv.lab.checkers.counter import check_counter
-from raftkv.lab.checkers.failed_operations import UNLESS_FAILED
 from raftkv.lab.checkers.linearizability.models import CasRegister, KvAppend, Mutex
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv
+from raftkv.lab.checkers.verdict import UNLESS_FAILED
 
 FAILED, UNKNOWN = Outcome.FAIL, Outcome.UNKNOWN
 

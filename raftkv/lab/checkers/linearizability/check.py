@@ -8,10 +8,10 @@ same verdict in the same number of steps on every machine.
 
 from collections.abc import Callable, Hashable, Sequence
 
-from raftkv.lab.checkers.failed_operations import failed_writers_clause
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.linearizability.analysis import Analysis, Refutation
 from raftkv.lab.checkers.linearizability.append_analysis import AppendAnalysis
+from raftkv.lab.checkers.linearizability.failed_operations import failed_writers_clause
 from raftkv.lab.checkers.linearizability.models import CasRegister, KvAppend, Model
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv, possible_requests, puts_in
 from raftkv.lab.checkers.linearizability.register_analysis import RegisterAnalysis

@@ -11,9 +11,7 @@ from raftkv.lab.checkers.linearizability.models import CasRegister, KvAppend, Mo
 from raftkv.lab.checkers.linearizability.mvcc_kv import MvccKv, possible_requests, puts_in
 from raftkv.lab.checkers.linearizability.timeline import done_with_results
 from raftkv.lab.checkers.values import show_name
-from raftkv.lab.checkers.verdict import Verdict
-
-UNLESS_FAILED = "unless what is recorded as failed took effect"
+from raftkv.lab.checkers.verdict import UNLESS_FAILED, Verdict
 
 MAX_NAMED = 3
 """The failed operations that are named. Any further ones are counted."""
