@@ -24,10 +24,31 @@ function draw(name, attributes, text, title) {
 
 const line = (x1, y1, x2, y2, kind) => draw("line", { x1, y1, x2, y2, class: kind });
 
-// After a click with the mouse, Space is the page's key again, and does not press this button once more.
-function leaveSpaceToPage(button) {
-  button.addEventListener("click", (event) => {
-    if (event.detail > 0) button.blur();
+const TEXT_FIELDS = "input:not([type=range], [type=checkbox]), textarea, [contenteditable=true]";
+const SPACE_TAKERS =
+  ":is(button, [role=button], [type=checkbox], summary, a):not([aria-keyshortcuts~=Space])";
+
+// Whether the reader is going through the controls with Tab. The next click, or key of the page, ends that.
+let isTabbing = false;
+window.addEventListener("keydown", ({ key }) => (isTabbing ||= key === "Tab"), { capture: true });
+window.addEventListener("pointerdown", () => (isTabbing = false), { capture: true });
+
+// Return whether a key press is meant for the page. It is, wherever a click or a script has left the focus, except in
+// a text field or a dialog. Only a control that the reader has reached with Tab keeps its usual keys.
+function isShortcut({ key, target, altKey, ctrlKey, metaKey }) {
+  if (altKey || ctrlKey || metaKey) return false;
+  if (target.closest(TEXT_FIELDS) || document.querySelector("dialog[open]")) return false;
+  return !isTabbing || !target.matches(key === " " ? `select, ${SPACE_TAKERS}` : "select");
+}
+
+// Listen to the page's keys. `actionOf` returns what a key press does, if anything.
+function onShortcut(actionOf) {
+  document.addEventListener("keydown", (event) => {
+    const action = isShortcut(event) && actionOf(event);
+    if (!action) return;
+    isTabbing = false;
+    event.preventDefault();
+    action();
   });
 }
 

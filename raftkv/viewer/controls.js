@@ -1,7 +1,5 @@
 // The keys, buttons and pointer gestures of a run's page.
 
-const SPACE_TAKERS = "button, input:not([type=range]), summary, a";
-
 // Return a function that switches between the light and the dark theme.
 function themeSwitch() {
   const darkRules = [...document.styleSheets]
@@ -39,16 +37,7 @@ function listenToControls(trace, cursor, { go, move, moveToKeyStep, togglePlay }
     },
   };
 
-  document.addEventListener("keydown", (event) => {
-    const action = KEYS[event.key];
-    const writes = event.target.matches?.(
-      "input:not([type=range], [type=checkbox]), select, textarea, dialog *",
-    );
-    const presses = event.key === " " && event.target.matches?.(SPACE_TAKERS);
-    if (!action || writes || presses || event.ctrlKey || event.metaKey || event.altKey) return;
-    event.preventDefault();
-    action();
-  });
+  onShortcut(({ key }) => (steps.length > 0 || key === "d") && KEYS[key]);
   const buttons = {
     play: "p",
     theme: "d",
@@ -63,10 +52,7 @@ function listenToControls(trace, cursor, { go, move, moveToKeyStep, togglePlay }
     in: "+",
     all: "0",
   };
-  for (const [id, key] of Object.entries(buttons)) {
-    at(id).addEventListener("click", KEYS[key]);
-    leaveSpaceToPage(at(id));
-  }
+  for (const [id, key] of Object.entries(buttons)) at(id).addEventListener("click", KEYS[key]);
   at("position").addEventListener("input", (event) => go(cursor.stops[Number(event.target.value)]));
   for (const id of ["beats", "detail"]) {
     at(id).addEventListener("change", () => {

@@ -175,15 +175,7 @@
   };
 
   function listenToKeys() {
-    document.addEventListener("keydown", (event) => {
-      const isTaken = event.target.matches(
-        "input:not([type=range], [type=checkbox]), select, textarea, dialog *",
-      );
-      const presses = event.key === " " && event.target.matches(SPACE_TAKERS);
-      if (!KEYS[event.key] || isTaken || presses || event.ctrlKey || event.metaKey || event.altKey) return;
-      event.preventDefault();
-      KEYS[event.key]();
-    });
+    onShortcut(({ key }) => KEYS[key]);
     const buttons = { live: " ", record: "r", save: "s", "show-help": "?" };
     for (const [id, key] of Object.entries(buttons)) at(id).addEventListener("click", KEYS[key]);
   }

@@ -5,7 +5,8 @@ function makeButton(element, action, trigger = "click") {
   element.setAttribute("tabindex", 0);
   element.addEventListener(trigger, action);
   element.addEventListener("keydown", (event) => {
-    if (event.key !== "Enter" && event.key !== " ") return;
+    const isPressed = event.key === "Enter" || (event.key === " " && !isShortcut(event));
+    if (!isPressed) return;
     event.preventDefault();
     event.stopPropagation();
     action();

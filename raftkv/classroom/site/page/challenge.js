@@ -2,7 +2,7 @@
 // the moves, offers the next ones, and judges the goal (`Attempt.result` in challenge.py). The solution was recorded,
 // so it needs no Python. Neither do the likely `attempts` on the course's first screen.
 import { actions, box, captionAt, guidance, solutionClicks, tool, writeParts } from "./challenge-panel.js";
-import { noteWork, workOn } from "./progress.js";
+import { notePlace, noteWork, workOn } from "./progress.js";
 import { isPythonReady, python } from "./python.js";
 import { button, notify } from "./widgets.js";
 
@@ -40,7 +40,7 @@ export class Challenge {
       repeated: "Next",
     };
     const label = labels[this.#phase];
-    return { label: label ?? "Skip", isPrimary: Boolean(label), ignoresDoubleClick: Boolean(label) };
+    return { label: label ?? "Skip", isPrimary: Boolean(label) };
   }
 
   get phase() {
@@ -77,9 +77,9 @@ export class Challenge {
     return true;
   }
 
-  // Show the solution move by move, unless the reader has begun an attempt.
+  // Show the solution move by move. The reader's own moves stay saved.
   present() {
-    if (this.#phase === "playing" && this.#saved.moves.length === 0) this.#beginSolution();
+    if (this.#phase === "playing" && !this.#film.isPlaying) this.#beginSolution();
     if (this.#film.isPlaying) {
       this.#film.skip();
     } else if (this.#phase === "showing") {
@@ -128,6 +128,7 @@ export class Challenge {
   #save(work) {
     this.#painted = { ...this.#saved, ...work };
     noteWork(this.#screen, this.#version, this.#painted);
+    notePlace(this.#screen.id);
   }
 
   get #canMove() {
@@ -268,7 +269,7 @@ export class Challenge {
         setTimeout(resolve, PAUSE_MILLISECONDS);
       });
       if (generation !== this.#generation) return;
-      await this.#showMove();
+      if (!at("menu").open) await this.#showMove();
     }
   }
 

@@ -4,7 +4,7 @@
 // This file is the frame. An activity fills it for one kind of screen. It is made with `(screen, film, onChange)`,
 // writes into #learn-activity, #learn-caption and #learn-moves, and has:
 //   begin(isAtEnd), end()
-//   next        the Next button: its `label`, and perhaps `isPrimary`, `isDisabled` and `ignoresDoubleClick`
+//   next        the Next button: its `label`, and perhaps `isPrimary` and `isDisabled`
 //   forward()   what that button does; false leaves the screen. backward() is the same for Back
 //   present()   optional: what a key does in place of forward(). A presenter has no mouse, so it never waits for one
 //   onSaved(isFromAnotherTab)   optional: paints what has changed in the saved work
@@ -13,9 +13,9 @@ import { addCopyButtons, colourPython } from "./code.js";
 import { addressOf, fetchScripts, reloadIfOutdated } from "./course.js";
 import { Film } from "./film.js";
 import { noteDone, notePlace, progress } from "./progress.js";
-import { Steps, firstChoice, forgetAnswer } from "./steps.js";
+import { Steps, firstChoice, forgetAnswer, wasRevealed } from "./steps.js";
 import { onSaved } from "./storage.js";
-import { button, isShortcut, link, markup, notify, showMenu } from "./widgets.js";
+import { button, link, markup, notify, showMenu } from "./widgets.js";
 
 // A screen that has only text, and can be printed.
 class Page {
@@ -31,6 +31,7 @@ class Page {
 
 // Takes the place of a screen with programs until their code has arrived.
 class Loading extends Page {
+  next = { label: "Next", isDisabled: true }; // it would skip a screen that the reader has not seen
   begin() {
     at("learn-activity").replaceChildren(make("p", "prompt", "Loading the programs\u2026"));
   }
@@ -66,6 +67,7 @@ export function learnView(course) {
     const frame = film.frames[position];
     if (frame === shownFrame) return;
     shownFrame = frame;
+    at("menu").close(); // it was about the frame before
     activity?.onFrame?.(position);
   }
 
@@ -133,12 +135,8 @@ export function learnView(course) {
     const missed = tests.filter((screen) => !firstChoice(screen)?.isRight);
     const items = missed.map((screen) => {
       const advice = screen.review && ` (see ${screen.review})`;
-      return make(
-        "li",
-        "",
-        linkTo(screen),
-        markup("span", "", firstChoice(screen) ? advice : " (no answer)"),
-      );
+      const unanswered = wasRevealed(screen) ? " (the answer was shown)" : " (no answer)";
+      return make("li", "", linkTo(screen), markup("span", "", firstChoice(screen) ? advice : unanswered));
     });
     const again = () => {
       tests.forEach(forgetAnswer);
@@ -256,8 +254,8 @@ export function learnView(course) {
 
   // ---------------------------------------------------------------- moving along the path
 
-  // Only the reader's own way to a screen moves the bookmark, or finishes a chapter. A link that looks something
-  // up does neither.
+  // The reader's own way to a screen moves the bookmark, as their work on it does, and can finish a chapter. A link
+  // that looks something up does neither.
   function noteArrival(to, position) {
     notePlace(placeOf(to, position));
     if (position === lastPosition(to)) noteDone(to);
@@ -393,11 +391,8 @@ export function learnView(course) {
     activity?.onSaved?.(isFromAnotherTab);
     if (activity && isSummary() && paintedResults !== savedResults()) writeSummary();
   });
-  at("learn-next").addEventListener("click", (event) => {
-    if (event.detail !== 2 || !activity.next.ignoresDoubleClick) next();
-  });
+  at("learn-next").addEventListener("click", next);
   at("learn-back").addEventListener("click", back);
-  leaveSpaceToPage(at("learn-back"));
   at("words").addEventListener("click", writeWords);
   // On a phone, these two show the notes, and the rest of a challenge's text.
   for (const toggle of [at("more"), at("unfold")]) {
@@ -406,13 +401,10 @@ export function learnView(course) {
     });
   }
   at("screen-text").addEventListener("click", () => at("unfold").setAttribute("aria-expanded", true));
-  document.addEventListener("keydown", (event) => {
-    const space = event.shiftKey ? back : present;
+  onShortcut(({ key, shiftKey }) => {
+    const space = shiftKey ? back : present;
     const keys = { ArrowLeft: back, PageUp: back, ArrowRight: present, PageDown: present, " ": space };
-    const action = keys[event.key];
-    if (!activity || !action || !isShortcut(event)) return;
-    event.preventDefault();
-    action();
+    return activity && keys[key];
   });
   return {
     open,

@@ -6,7 +6,7 @@ import { addMove, contactOf, linkMove, memberMoves, messageMoves } from "./moves
 import { python } from "./python.js";
 import { createQueue } from "./queue.js";
 import { onSaved } from "./storage.js";
-import { button, isShortcut, notify, showMenu } from "./widgets.js";
+import { button, notify, showMenu } from "./widgets.js";
 import { isSaved, isStarted, workOn } from "./work.js";
 
 const MAX_MEMBERS = 9;
@@ -328,7 +328,6 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     "add-member": () => act(() => canAddMember() && addMove(film.members)),
   };
   for (const [id, action] of Object.entries(CLICKS)) at(id).addEventListener("click", action);
-  for (const id of ["back", "forward"]) leaveSpaceToPage(at(id));
   at("moment").addEventListener("input", () => {
     const position = Number(at("moment").value);
     whenPaused(() => jump(position));
@@ -345,12 +344,8 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   at("menu").addEventListener("close", () => {
     if (isOpen) setRunning(isRunning);
   });
-  document.addEventListener("keydown", (event) => {
-    const action = { " ": CLICKS.run, ArrowLeft: CLICKS.back, ArrowRight: CLICKS.forward }[event.key];
-    if (!isOpen || !action || !isShortcut(event)) return;
-    event.preventDefault();
-    action();
-  });
+  const KEYS = { " ": CLICKS.run, ArrowLeft: CLICKS.back, ArrowRight: CLICKS.forward };
+  onShortcut(({ key }) => isOpen && KEYS[key]);
 
   onSaved(paintCores);
 

@@ -3,6 +3,7 @@
 import { box } from "./challenge-panel.js";
 import { editorLoader } from "./editor-loader.js";
 import { captionOf } from "./programs-film.js";
+import { notePlace } from "./progress.js";
 import { Interrupted, isPythonReady } from "./python.js";
 import { recall, remember } from "./storage.js";
 import { button } from "./widgets.js";
@@ -68,7 +69,6 @@ const CALLS = [
 ];
 
 const root = Object.assign(make("div"), { id: "repair-editor", hidden: true });
-root.addEventListener("keydown", (event) => event.stopPropagation()); // the arrow keys are not for the chapter
 let editor; // once it has loaded
 let current = null; // the Repair that has the editor
 
@@ -164,6 +164,7 @@ export class Repair {
 
   save(source) {
     remember(`repair ${this.#screen.id}`, source);
+    notePlace(this.#screen.id);
   }
 
   onSaved(isFromAnotherTab) {

@@ -1,15 +1,21 @@
 // A screen with recorded steps, which may wait until the reader has answered a question.
 // In a self-test, each answer has a `run` of its own: the film and the steps that play it out.
-import { noteWork, workOn } from "./progress.js";
+import { notePlace, noteWork, workOn } from "./progress.js";
 import { button, markup, withNamesMarked } from "./widgets.js";
 
 const versionOf = (screen) => screen.choices.map((choice) => choice.text);
 
-// Return the choice that the reader made first, if any. Releases before 0.6.0 saved only the last one.
-export function firstChoice(screen) {
+const REVEALED = -1; // in place of a self-test's first answer, if the right one was shown before the reader chose
+
+// Return the position of the reader's first answer, if any. Releases before 0.6.0 saved only the last one.
+function firstAnswer(screen) {
   const { first, answer } = workOn(screen, versionOf(screen));
-  return screen.choices[first ?? answer];
+  return first ?? answer;
 }
+
+export const firstChoice = (screen) => screen.choices[firstAnswer(screen)];
+
+export const wasRevealed = (screen) => firstAnswer(screen) === REVEALED;
 
 const savedChoice = (screen) => screen.choices[workOn(screen, versionOf(screen)).answer];
 
@@ -22,7 +28,7 @@ export class Steps {
   #count = 0; // the steps that have been played
   #answer; // the reader's answer, as it is saved
   #chosen; // that answer, or the one that is revealed
-  #isRevealed = false; // whether a presenter has shown the right answer without choosing one
+  #isRevealed = false; // whether the right answer was shown before the reader chose one
 
   constructor(screen, film, onChange) {
     this.#screen = screen;
@@ -50,6 +56,7 @@ export class Steps {
 
   begin(isAtEnd) {
     this.#answer = this.#chosen = savedChoice(this.#screen);
+    this.#isRevealed = wasRevealed(this.#screen);
     this.#film.markOf = (position) => this.#run.steps.find((step) => step.end === position)?.mark;
     this.#load(isAtEnd);
     this.#writeQuestion();
@@ -61,7 +68,6 @@ export class Steps {
     if (this.#answer === savedChoice(this.#screen)) return;
     this.#answer = savedChoice(this.#screen);
     if (!isFromAnotherTab) return; // the click goes on to show it
-    this.#isRevealed = false;
     this.begin(false);
   }
 
@@ -87,6 +93,7 @@ export class Steps {
   present() {
     if (!this.#needsAnswer) return this.forward();
     this.#isRevealed = true;
+    if (this.#screen.isTest) noteWork(this.#screen, versionOf(this.#screen), { first: REVEALED });
     this.#choose(this.#screen.choices.find((choice) => choice.isRight));
     return true;
   }
@@ -129,9 +136,9 @@ export class Steps {
     const reply = Object.assign(make("p", "reply"), { role: "status", tabIndex: -1 });
     const buttons = choices.map((choice, answer) =>
       button(markup("span", "", choice.text), () => {
-        this.#isRevealed = false;
-        const first = choices.indexOf(firstChoice(this.#screen) ?? choice);
+        const first = firstAnswer(this.#screen) ?? answer;
         noteWork(this.#screen, versionOf(this.#screen), { answer, first });
+        notePlace(this.#screen.id);
         this.#choose(choice);
         reply.focus({ preventScroll: true }); // on the button, Space would only choose it again
       }),
@@ -151,9 +158,9 @@ export class Steps {
       buttons[position].setAttribute("aria-pressed", choice === chosen);
     });
     const reply = at("learn-activity").querySelector(".reply");
-    const verdict = chosen.isRight ? "Right. " : "Not quite. ";
+    const praise = this.#isRevealed ? "" : "Right. ";
     reply.replaceChildren(
-      make("strong", "", this.#isRevealed ? "" : verdict),
+      make("strong", "", chosen.isRight ? praise : "Not quite. "),
       markup("span", "", chosen.reply),
     );
     if (!chosen.isRight) {

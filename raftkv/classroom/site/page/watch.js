@@ -21,6 +21,13 @@ export function watchView({ chapters, scenarios }) {
   frame.addEventListener("load", () => {
     if (document.activeElement !== choice) frame.focus();
   });
+  // The scenario's keys also work while the focus is outside its frame.
+  document.addEventListener("keydown", (event) => {
+    if (at("watch-view").hidden || !isShortcut(event)) return;
+    const copy = new KeyboardEvent("keydown", { key: event.key, bubbles: true, cancelable: true });
+    frame.contentDocument.body?.dispatchEvent(copy);
+    if (copy.defaultPrevented) event.preventDefault();
+  });
   return {
     open(name) {
       const chosen = Object.hasOwn(scenarios, name) ? name : choice.value;

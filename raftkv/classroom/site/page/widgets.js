@@ -51,12 +51,6 @@ export function chapterLinks(chapters, isWanted) {
   return links.flatMap((one, position) => [position === 0 ? "Explained in " : " and ", one]);
 }
 
-// Return whether a key press is meant for the page, and not for a field or a dialog.
-export function isShortcut(event) {
-  const takers = event.key === " " ? "input, select, dialog, button, a, summary" : "input, select, dialog";
-  return !event.target.closest(takers) && !event.altKey && !event.ctrlKey && !event.metaKey;
-}
-
 // Open the menu beside `anchor`. `facts` are pairs of a name and a value. Each item has a `label` and an `action`,
 // and may be `disabled`.
 export function showMenu(anchor, { title, text = "", facts = [], items = [] }) {
@@ -82,18 +76,17 @@ export function showMenu(anchor, { title, text = "", facts = [], items = [] }) {
   menu.style.top = `${clamp(top, 0, innerHeight - menu.offsetHeight - 6)}px`;
 }
 
-// A click can scroll the page, remove the notice or open a menu. The rest of a double click must not press the
-// button that has thereby come under the pointer. A button that was only redrawn takes every click.
+// A click can scroll the page, open a menu, or turn Next into Skip. The rest of a double click counts only if the
+// control under the pointer still says the same, apart from its numbers.
 let firstClick;
 function dropStrayClick(event) {
+  const label = event.target.closest("button, a")?.textContent.replaceAll(/\d+/g, "");
   if (event.detail <= 1 || !firstClick) {
-    firstClick = { target: event.target, x: event.clientX, y: event.clientY };
+    firstClick = { label, x: event.clientX, y: event.clientY };
     return;
   }
-  const { target, x, y } = firstClick;
-  const control = event.target.closest("button, a");
-  const isSamePlace = Math.hypot(event.clientX - x, event.clientY - y) < DOUBLE_CLICK_PIXELS;
-  if (!control || control.contains(target) || !target.isConnected || !isSamePlace) return;
+  const distance = Math.hypot(event.clientX - firstClick.x, event.clientY - firstClick.y);
+  if (label === undefined || label === firstClick.label || distance >= DOUBLE_CLICK_PIXELS) return;
   event.preventDefault();
   event.stopPropagation();
 }
