@@ -1,14 +1,14 @@
 // Draws a viewer document; raftkv/viewer/__init__.py describes the format.
 
-// Draw a run. The live page changes its document in place and then calls `refresh`. `onPaint` is called after
-// each paint, and `onPause` when the user stops following a live run. `actions` go to `clusterView`.
+// Draw a run. The live page changes its document in place and then calls `refresh`. `onPaint` is called with
+// each step that is drawn, and `onPause` when the user stops following a live run. `actions` go to `clusterView`.
 function drawRun(trace, onPaint = () => {}, onPause = () => {}, actions = {}) {
   const { steps, failure, chapters } = trace;
   const replay = replayOf(trace);
   const { statesAfter } = replay;
   const cursor = cursorOf(trace, { paint, refresh, onPause });
   const playback = playbackOf(trace, replay, cursor, paint);
-  const stage = stagePanel(trace, replay, cursor, playback, actions);
+  const stage = stagePanel(trace, replay, cursor, playback, actions, writeTables);
   const diagram = diagramPanel(trace, cursor);
   const writeStep = stepPanel(trace, cursor, playback.go);
   const writeLogs = logTable(trace, cursor);
@@ -24,7 +24,17 @@ function drawRun(trace, onPaint = () => {}, onPause = () => {}, actions = {}) {
     });
   }
 
+  // The tables show the step that the cluster view does. During an animation, that is not yet the cursor's.
+  function writeTables(number, states) {
+    writeLogs(states, number);
+    writeClients(trace, diagram.clients(), steps[number].t);
+    onPaint(states, steps[number]);
+  }
+
   function paintNow() {
+    for (const button of document.querySelectorAll("nav button:not(#theme), #diagram button")) {
+      button.disabled = !steps.length;
+    }
     if (!steps.length) return;
     const { current, following } = cursor;
     const before = statesAfter(current - 1);
@@ -32,12 +42,9 @@ function drawRun(trace, onPaint = () => {}, onPause = () => {}, actions = {}) {
     stage.writeCaption();
     diagram.paint(states);
     writeStep(before);
-    writeLogs(states);
-    writeClients(trace, diagram.clients(), steps[current].t);
     at("position").value = cursor.stopIndex(current);
     at("position").setAttribute("aria-valuetext", `step ${current + 1}`);
     document.body.dataset.step = current;
-    onPaint(states, steps[current]);
     stage.paint();
   }
 

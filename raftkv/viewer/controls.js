@@ -69,6 +69,7 @@ function listenToPointer({ nearest, timeOf }, cursor, go, paint) {
   svg.addEventListener(
     "wheel",
     (event) => {
+      if (!cursor.stops.length) return;
       event.preventDefault();
       if (event.shiftKey || Math.abs(event.deltaX) > Math.abs(event.deltaY)) {
         cursor.leave();
@@ -84,6 +85,7 @@ function listenToPointer({ nearest, timeOf }, cursor, go, paint) {
     { passive: false },
   );
   svg.addEventListener("pointerdown", (event) => {
+    if (!cursor.stops.length) return;
     drag = { x: event.clientX, from: view.from, to: view.to, moved: false };
     svg.setPointerCapture(event.pointerId);
   });

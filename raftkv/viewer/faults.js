@@ -7,7 +7,7 @@ const PROCESS_COMMANDS = ["kill", "stop", "pause", "resume", "restart"];
 const NEEDS_TOKEN =
   "Faults need this cluster's token. Run `raftkv up` again, and open the address that it prints, which ends in #token=...";
 
-function showFaults(members, recording) {
+function showFaults(members, recording, returnToPresent) {
   const lastRequests = new Map(); // by member; each waits for the one before it, so that faults apply in order
   let actions = 0; // only the newest may write its outcome
   let token;
@@ -20,7 +20,9 @@ function showFaults(members, recording) {
   readToken();
   window.addEventListener("hashchange", readToken); // pasting the address into this tab does not reload the page
 
+  // Every action begins with this.
   function showCommand(command) {
+    returnToPresent();
     actions++;
     at("member-commands").replaceChildren();
     at("command").textContent = command && `$ raftkv ${command}`;
@@ -50,12 +52,21 @@ function showFaults(members, recording) {
     });
   }
 
+  // Return a warning about the members that a fault does not reach. One that is down has no faults to change.
+  function skippedText(reached) {
+    const mayRun = (name) => members.isConnected(name) || recording.stateOf(name) !== "down";
+    const skipped = members.names().filter((name) => !reached.includes(name) && mayRun(name));
+    if (skipped.length === 0) return "";
+    return ` (skipped ${skipped.join(", ")}: no response, so repeat this later)`;
+  }
+
   // Run `part` for every reachable member and show the outcome, and the equivalent `command` if any.
   // Return whether it succeeded everywhere.
   async function inject(command, part, done) {
     showCommand(command);
     const action = actions;
     const names = members.reachable();
+    const skipped = skippedText(names);
     const errors = new Set(names.length ? [] : ["no member is reachable"]);
     const report = (name, { message }) =>
       errors.add(message === NEEDS_TOKEN ? message : `${name}: ${message}`);
@@ -69,7 +80,7 @@ function showFaults(members, recording) {
     }
     await Promise.all(names.map((name) => lastRequests.get(name)));
     const outcome = [...errors].join("; ") || done || `applied by ${names.join(", ")}`;
-    if (action === actions) at("outcome").textContent = outcome;
+    if (action === actions) at("outcome").textContent = outcome + skipped;
     return !errors.size;
   }
 

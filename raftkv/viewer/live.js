@@ -9,6 +9,8 @@
   const REPLACED =
     "A new cluster runs at this address, and this page still shows the old one. " +
     'To keep it, press "save page". Then reload to see the new cluster.';
+  const DROPPED =
+    "The step that you were looking at was dropped to make room for new ones, so the page is live again.";
   const HINTS = {
     chaos: "Click a link to cut or heal it, or a member to crash it.",
     plain:
@@ -24,6 +26,7 @@
   let drawing = 0;
   let isPaused = false;
   let isFrozen = false;
+  let wasDropped = false; // whether the last pause has ended because its step was dropped
   let rate = null;
   let hasFaults = null;
 
@@ -35,8 +38,8 @@
       history.replaceState({ theme: theme() }, "");
       location.reload();
     } else {
-      view.leave();
       redraw();
+      view.leave();
       showNotice(REPLACED);
       document.body.classList.add("frozen");
     }
@@ -66,9 +69,14 @@
     for (const update of pendingUpdates.splice(0)) update();
     recording.tick();
     view.refresh(recording.changed, steps.lastIndexOf(shown));
-    if (recording.prune(view.statesAfter)) view.refresh(0, steps.lastIndexOf(shown));
+    if (recording.prune(view.statesAfter, isPaused)) view.refresh(0, steps.lastIndexOf(shown));
     recording.changed = Infinity;
-    showNotice(members.problem());
+    if (isPaused && !steps.includes(shown)) {
+      setLive(true);
+      wasDropped = true;
+    }
+    showNotice(members.problem() || (wasDropped ? DROPPED : ""));
+    at("save").disabled = !steps.length;
     if (!steps.length && members.problem()) at("opinions").textContent = "no member is reachable";
   }
 
@@ -128,12 +136,16 @@
   function setLive(isLive) {
     if (isLive && isFrozen) return;
     isPaused = !isLive;
+    wasDropped = false;
     at("live").textContent = isLive ? "live" : "paused";
     at("live").setAttribute("aria-pressed", isLive);
     if (!isLive) return;
     at("note").textContent = "";
     view.follow();
   }
+
+  // Call this before any action on the cluster. It acts on the present, and the page must show its effect.
+  const returnToPresent = () => setLive(true);
 
   // Replay a completed request in slow motion, once the members' frames about it have arrived.
   function replayRequest({ begin, end }) {
@@ -152,6 +164,7 @@
   }
 
   function save() {
+    if (at("save").disabled) return;
     const facts = [
       ["members", members.names().join(", ")],
       ["saved", new Date().toISOString()],
@@ -166,8 +179,13 @@
 
   // ---------------------------------------------------------------- keyboard
 
+  function togglePause() {
+    if (isPaused) setLive(true);
+    else if (recording.trace.steps.length > 0) view.leave();
+  }
+
   const KEYS = {
-    " ": () => (isPaused ? setLive(true) : view.leave()),
+    " ": togglePause,
     "?": () => at("help").showModal(),
     r: record,
     s: save,
@@ -180,10 +198,10 @@
     for (const [id, key] of Object.entries(buttons)) at(id).addEventListener("click", KEYS[key]);
   }
 
-  showRequests(members, recording, replayRequest);
-  showWatch(members, recording);
+  showRequests(members, recording, replayRequest, returnToPresent);
+  showWatch(members, recording, returnToPresent);
   store = showKeys(members);
-  faults = showFaults(members, recording);
+  faults = showFaults(members, recording, returnToPresent);
   view = drawRun(recording.trace, onPaint, () => setLive(false), {
     onMember: faults.showMember,
     onLink: faults.toggleLink,

@@ -32,34 +32,35 @@ function memberRow(name) {
   return row;
 }
 
-function writeRow(one, state, maxCommit, isPaused) {
-  const row = memberRow(one.name);
-  const isUp = state?.state === "up";
+// `one` is what `followMembers` knows of the member now. It knows nothing of one that has been removed since.
+function writeRow(name, one, state, maxCommit, isPaused) {
+  const row = memberRow(name);
+  const isUp = state.state === "up";
+  const about = isPaused ? null : one?.about;
   let status = "unreachable";
-  if (isUp) status = statusOf(one.name, state);
-  else if (state?.state === "unseen") status = "unseen";
-  else if (state?.state === "paused" && !one.about) status = "paused";
-  else if (!isPaused && one.about) status = `last seen ${durationText(now() - one.seen)} ago`;
-  const about = isPaused ? null : one.about;
-  const texts =
-    state?.state && one.about
-      ? [
-          status,
-          state.term,
-          state.leader || "none",
-          state.last,
-          state.commit,
-          state.applied,
-          isUp ? maxCommit - state.applied : "",
-          about ? sizeText(about.disk) : "",
-          isUp && about ? durationText(about.upFrom + now()) : "",
-          isUp ? state.sees || "none" : "",
-        ]
-      : [status, ...Array(9).fill("")];
+  if (isUp) status = statusOf(name, state);
+  else if (!state.state) status = "no report yet";
+  else if (state.state === "unseen") status = "unseen";
+  else if (about) status = `last seen ${durationText(now() - one.seen)} ago`;
+  else if (state.state === "paused") status = "paused";
+  const texts = state.role
+    ? [
+        status,
+        state.term,
+        state.leader || "none",
+        state.last,
+        state.commit,
+        state.applied,
+        isUp ? maxCommit - state.applied : "",
+        about ? sizeText(about.disk) : "",
+        isUp && about ? durationText(about.upFrom + now()) : "",
+        isUp ? state.sees || "none" : "",
+      ]
+    : [status, ...Array(9).fill("")];
   texts.forEach((text, place) => {
     if (row.children[place + 1].textContent !== String(text)) row.children[place + 1].textContent = text;
   });
-  row.firstChild.lastChild.textContent = one.about?.core ? `runs ${one.about.core}` : "";
+  row.firstChild.lastChild.textContent = one?.about?.core ? `runs ${one.about.core}` : "";
   row.className = isUp ? "" : "gone";
   row.children[1].className = isUp ? `role-${state.role}` : "";
   return row;
@@ -86,9 +87,11 @@ function opinionsOf(lanes, states) {
 
 function writeMemberTable(members, lanes, states, isPaused) {
   const maxCommit = Math.max(0, ...states.map((one) => one.commit));
-  const rows = members
-    .names()
-    .map((name) => writeRow(members.get(name), states[lanes.indexOf(name)], maxCommit, isPaused));
+  const stateOf = (name) => states[lanes.indexOf(name)];
+  const rows = lanes
+    .filter((name) => stateOf(name).state !== "removed")
+    .sort(inOrder)
+    .map((name) => writeRow(name, members.get(name), stateOf(name), maxCommit, isPaused));
   const { children } = at("rows");
   const isSame = children.length === rows.length && rows.every((row, place) => children[place] === row);
   if (!isSame) at("rows").replaceChildren(...rows);

@@ -8,6 +8,8 @@ const LOOPBACK = /^https?:\/\/(127\.|localhost\b|\[::1\])/;
 const NEEDS_LOGIN =
   "Authentication is enabled, and this page cannot log in. Use the command line, with --user root.";
 
+const inOrder = (a, b) => a.localeCompare(b, "en", { numeric: true });
+
 // Follow the cluster. What changes `recording` goes through `queueUpdate`. `onNewCluster` is called when another
 // cluster has taken this page's address.
 function followMembers(recording, queueUpdate, onNewCluster) {
@@ -34,7 +36,6 @@ function followMembers(recording, queueUpdate, onNewCluster) {
   // raftkv/server/api/debug/live.py.
   const home = newMember("", [HOME_URL]);
 
-  const inOrder = (a, b) => a.localeCompare(b, "en", { numeric: true });
   const names = () => [...cluster.keys()].sort(inOrder);
   const isRemoved = (one) => one.name !== "" && cluster.get(one.name) !== one;
   const isReachable = (one) => one.about !== null && one.seen > now() - SILENT_SECONDS && one.source !== null;

@@ -9,7 +9,7 @@ const SAME_MOMENT_SECONDS = 0.5;
 const SAME_CLOCK_SECONDS = 2;
 const KEPT_ENTRIES = 200; // per member, from before the retained interval
 const HIDDEN = -1; // the weight of a message whose fate is unknown
-const VISIBLE_CHANGES = ["term", "durable", "commit", "applied"]; // others are hidden like heartbeats
+const VISIBLE_CHANGES = ["term", "durable", "commit", "applied", "sees"]; // others are hidden like heartbeats
 
 const opened = performance.now();
 const rounded = (t) => Math.round(t * 1e6) / 1e6;
@@ -186,7 +186,7 @@ class Recording {
       weight = 2;
     } else {
       text = this.#describe(set ?? {}, entries);
-      weight = add.length || VISIBLE_CHANGES.some((name) => set[name]) ? 1 : 0;
+      weight = add.length || VISIBLE_CHANGES.some((name) => name in set) ? 1 : 0;
     }
     this.#add({ t, lane, text, weight, ...(set && { set }), ...(add.length && { add }) });
   }
@@ -237,7 +237,8 @@ class Recording {
     const place = steps.findLastIndex((step) => step.lane === lane && step.set?.state);
     if (t > this.#unreachableSince[lane] - SAME_MOMENT_SECONDS) return false;
     this.changed = Math.min(this.changed, place);
-    if (!steps[place].add) this.#add({ ...steps.splice(place, 1)[0], t: rounded(t + 1e-6) }); // not a summary
+    const isSummary = Boolean(steps[place].add);
+    if (!isSummary) this.#add(Object.assign(steps.splice(place, 1)[0], { t: rounded(t + 1e-6) }));
     return true;
   }
 
@@ -457,8 +458,8 @@ class Recording {
   }
 
   // Drop old steps unless they are being recorded, and return whether any were dropped. `statesAfter` comes from
-  // `drawRun`.
-  prune(statesAfter) {
+  // `drawRun`. While the page `isPaused`, steps are dropped only if there are too many.
+  prune(statesAfter, isPaused) {
     const { steps } = this.trace;
     const t = now();
     const tooMany = steps.length > MAX_STEPS;
@@ -467,7 +468,8 @@ class Recording {
       this.trace.notes = ["The recording was too long, so its beginning was dropped."];
     }
     const since = Math.min(this.since ?? Infinity, tooMany ? steps[steps.length >> 2].t : t - KEPT_SECONDS);
-    if (!tooMany && !(steps.length && steps[0].t < since - 30)) return false;
+    const tooOld = !isPaused && steps.length > 0 && steps[0].t < since - 30;
+    if (!tooMany && !tooOld) return false;
     dropBefore(this.trace, since, statesAfter);
     this.#places = new Map(this.trace.entries.map(([index, term], place) => [`${index} ${term}`, place]));
     return true;
@@ -525,6 +527,7 @@ function dropBefore(trace, since, statesAfter) {
       .map(([, entry]) => place(entry));
     return set.state ? [{ t: since, lane, text: "state at the start of the recording", set, add }] : [];
   });
+  for (const summary of summaries.slice(0, -1)) summary.weight = 0; // only the last one completes the cluster
   for (const step of later) {
     if (step.add) step.add = step.add.map(place);
     const message = numbers.get(allMessages[step.message]);

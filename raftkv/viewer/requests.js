@@ -11,7 +11,7 @@ function isDefinite({ status, message }) {
 }
 
 // Set up the form. Requests are added to `recording`. `replay(request)` plays one back.
-function showRequests(members, recording, replay) {
+function showRequests(members, recording, replay, returnToPresent) {
   const waiting = new Set(); // the requests without a response, oldest first
   let newest; // the last request, or the stress: only that one may write the answer line
   let stress = null;
@@ -48,6 +48,7 @@ function showRequests(members, recording, replay) {
 
   // Send a request of the user's. Resolves to its operation, or to null if a newer one has followed.
   function ask(what) {
+    returnToPresent();
     newest = what;
     return request(what, what);
   }
@@ -88,6 +89,7 @@ function showRequests(members, recording, replay) {
     if (stress) clearInterval(stress.timer);
     stress = stress ? null : { timer: setInterval(putStressKey, STRESS_MILLISECONDS) };
     newest = stress ?? newest;
+    if (stress) returnToPresent();
     at("stress").setAttribute("aria-pressed", stress !== null);
   }
 
@@ -98,8 +100,6 @@ function showRequests(members, recording, replay) {
   });
   at("get").addEventListener("click", get);
   at("stress").addEventListener("click", toggleStress);
-  at("request").addEventListener("submit", (event) => {
-    event.preventDefault();
-    get();
-  });
+  at("key").addEventListener("keydown", ({ key }) => key === "Enter" && get());
+  at("value").addEventListener("keydown", ({ key }) => key === "Enter" && put());
 }

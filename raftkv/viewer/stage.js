@@ -29,13 +29,15 @@ function referenceView(trace) {
   };
 }
 
-function stagePanel(trace, replay, cursor, playback, actions) {
+// `onStep` is called with the number of the step that is drawn, and the states after it.
+function stagePanel(trace, replay, cursor, playback, actions, onStep) {
   const { lanes, steps, messages, failure, chapters } = trace;
   const { statesAfter } = replay;
   const paintCluster = clusterViewWithoutRemoved(at("stage"), trace, actions);
   const paintReference = trace.reference && referenceView(trace);
   const firstSeen = new WeakMap(); // when each live message was first drawn
   let frameRequested = false;
+  let drawnStep = null; // the number that `onStep` has got since the last paint of all panels
 
   // A live message has arrived before the page learns of it. Show it afterwards in slow motion, and its reply next.
   function liveFlights() {
@@ -51,13 +53,20 @@ function stagePanel(trace, replay, cursor, playback, actions) {
     return flights;
   }
 
+  function drawStep(number) {
+    const states = statesAfter(number);
+    if (number !== drawnStep) onStep(number, states);
+    drawnStep = number;
+    return states;
+  }
+
   // Paint the cluster view, and keep repainting it while anything moves.
   function paintStage() {
     let isMoving;
     if (cursor.following) {
       const flights = liveFlights();
       paintCluster(
-        statesAfter(steps.length - 1),
+        drawStep(steps.length - 1),
         trace.end,
         flights.filter(([, share]) => share >= 0),
       );
@@ -70,7 +79,7 @@ function stagePanel(trace, replay, cursor, playback, actions) {
         number === failure?.step
           ? { lane: failure.lane ?? steps[number].lane, index: failure.index }
           : undefined;
-      const states = statesAfter(number);
+      const states = drawStep(number);
       paintCluster(
         states,
         t,
@@ -108,5 +117,11 @@ function stagePanel(trace, replay, cursor, playback, actions) {
     hasInternal: !chapters,
     hasPreVote: !chapters || messages.some((one) => /PreVote/.test(one.kind)),
   });
-  return { paint: paintStage, writeCaption };
+  return {
+    paint() {
+      drawnStep = null;
+      paintStage();
+    },
+    writeCaption,
+  };
 }

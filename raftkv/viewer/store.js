@@ -8,17 +8,27 @@ const LEASE_REFRESH_SECONDS = 5;
 const LEASE_WAIT_SECONDS = 2; // only the leader knows a lease's time, and a member may have none
 const POLL_MILLISECONDS = 500;
 
-const changeText = ({ type, kv }) =>
-  `rev ${kv.mod_revision} ${type === "DELETE" ? "DELETE" : "PUT"} ${short(decoded(kv.key))} ${type === "DELETE" ? "" : short(decoded(kv.value))}`;
+// Return a key or a value for the page. A long one unfolds.
+function readable(data) {
+  const text = decoded(data);
+  return short(text) === text ? text : make("details", "", make("summary", "", short(text)), text);
+}
 
-// Return a key's versions up to `kv`, newest first, as lines.
+function changeItem({ type, kv }) {
+  const isDelete = type === "DELETE";
+  const head = `rev ${kv.mod_revision} ${isDelete ? "DELETE" : "PUT"} `;
+  return make("li", "", head, readable(kv.key), " ", isDelete ? "" : readable(kv.value));
+}
+
+const remark = (text) => make("li", "", text);
+
+// Return a key's versions up to `kv`, newest first, as list items.
 async function versionsOf(url, kv, compacted, signal) {
-  const lines = [];
+  const changes = [];
   if (compacted > 0) {
     const request = { key: kv.key, revision: compacted, serializable: true };
     const { kvs = [] } = await call(url, "kv/range", request, signal);
-    lines.push(`Older versions, if any, were compacted at revision ${compacted}.`);
-    lines.push(...kvs.map((oldest) => changeText({ kv: oldest })));
+    changes.push(...kvs.map((oldest) => ({ kv: oldest })));
   }
   if (Number(kv.mod_revision) > compacted) {
     for await (const { events = [] } of watching(
@@ -26,12 +36,15 @@ async function versionsOf(url, kv, compacted, signal) {
       { key: kv.key, start_revision: compacted + 1 },
       signal,
     )) {
-      for (const event of events) lines.push(changeText(event));
+      const known = events.filter((event) => Number(event.kv.mod_revision) <= Number(kv.mod_revision));
+      changes.push(...known);
       if (events.some((event) => Number(event.kv.mod_revision) >= Number(kv.mod_revision))) break;
     }
   }
-  lines.reverse();
-  return lines.length > MAX_EVENTS ? [...lines.slice(0, MAX_EVENTS), "Older versions are left out."] : lines;
+  const items = changes.slice(-MAX_EVENTS).reverse().map(changeItem);
+  if (changes.length > MAX_EVENTS) return [...items, remark("Older versions are left out.")];
+  if (compacted === 0) return items;
+  return [...items, remark(`Older versions, if any, were compacted at revision ${compacted}.`)];
 }
 
 // Set up the list of keys. `members` comes from `followMembers`.
@@ -45,6 +58,7 @@ function showKeys(members) {
 
   function leaseText(id) {
     if (!id || id === "0") return "";
+    if (pastRevisions) return "yes"; // only the time that is left now is known
     const known = leases.get(id);
     if (!known || known.left === null || now() - known.at > 2 * LEASE_REFRESH_SECONDS) return "\u2026";
     return known.left < 0 ? "expired" : `${Math.max(0, Math.ceil(known.left - (now() - known.at)))} s`;
@@ -70,7 +84,11 @@ function showKeys(members) {
     for (const cell of cells) cell.textContent = leaseText(cell.dataset.lease);
   }
 
+  // A row stays while its key is unchanged, and so does what the reader has unfolded in it.
   function rowOf(name, kv) {
+    const version = [name, kv.key, kv.mod_revision].join(" ");
+    const shownRow = [...at("key-rows").children].find((row) => row.dataset.version === version);
+    if (shownRow) return shownRow;
     const key = decoded(kv.key);
     const past = make("button", "", "history");
     past.title = `Show the uncompacted versions of ${key}`;
@@ -80,14 +98,15 @@ function showKeys(members) {
     const found = make(
       "tr",
       "",
-      make("th", "", short(key)),
-      make("td", "", short(decoded(kv.value))),
+      make("th", "", readable(kv.key)),
+      make("td", "", readable(kv.value)),
       make("td", "number", kv.version),
       make("td", "number", kv.mod_revision),
       lease,
       make("td", "", past),
     );
     found.firstChild.scope = "row";
+    found.dataset.version = version;
     return found;
   }
 
@@ -146,16 +165,15 @@ function showKeys(members) {
   async function showHistory(name, kv) {
     history?.abort();
     const mine = (history = new AbortController());
-    const write = (lines) => at("versions").replaceChildren(...lines.map((text) => make("li", "", text)));
     at("history").hidden = false;
     at("history-title").textContent = `Versions of ${short(decoded(kv.key))} on ${name}, when you asked`;
-    write([`waiting for ${name} \u2026`]);
+    at("versions").replaceChildren(remark(`waiting for ${name} \u2026`));
     const signal = within(REQUEST_SECONDS, mine.signal);
     const compacted = Math.max(0, members.about(name)?.compacted ?? 0); // it is -1 before the first compaction
-    const lines = await versionsOf(members.urlOf(name), kv, compacted, signal).catch((error) => [
-      `${name}: ${error.message}`,
+    const items = await versionsOf(members.urlOf(name), kv, compacted, signal).catch((error) => [
+      remark(`${name}: ${error.message}`),
     ]);
-    if (history === mine) write(lines);
+    if (history === mine) at("versions").replaceChildren(...items);
   }
 
   for (const id of ["filter", "asked"]) at(id).addEventListener("input", refresh);
@@ -168,11 +186,13 @@ function showKeys(members) {
 }
 
 // Set up the watch, which moves to another member when its own stops reporting.
-function showWatch(members, recording) {
+function showWatch(members, recording, returnToPresent) {
   let watch = null; // its `range` of keys, the `next` revision that it needs, and the `member` that serves it
 
-  function log(text) {
-    at("changes-seen").prepend(make("li", "", text));
+  const log = (text) => logItem(remark(text));
+
+  function logItem(item) {
+    at("changes-seen").prepend(item);
     while (at("changes-seen").childElementCount > MAX_EVENTS) at("changes-seen").lastChild.remove();
   }
 
@@ -201,7 +221,7 @@ function showWatch(members, recording) {
         );
       }
       mine.next ||= Number(header.revision) + 1;
-      for (const event of events) log(changeText(event));
+      for (const event of events) logItem(changeItem(event));
       if (events.length) mine.next = Number(events.at(-1).kv.mod_revision) + 1;
     }
   }
@@ -233,6 +253,7 @@ function showWatch(members, recording) {
     event.preventDefault();
     watch?.ending?.abort();
     if (watch) log("stopped watching");
+    else returnToPresent();
     watch = watch ? null : { range: prefixed(at("watched").value), next: 0, member: null };
     at("watch").setAttribute("aria-pressed", watch !== null);
     at("watched").readOnly = watch !== null;

@@ -3,7 +3,7 @@
 const MAX_ROWS = 120;
 const MAX_LIVE_ROWS = 40;
 
-// Return the function that writes the table of logs for the members' states.
+// Return the function that writes the table of logs for the members' states after a step.
 function logTable({ lanes, steps, entries }, cursor) {
   function laneHead(lane, state) {
     const what = roleText(state);
@@ -46,8 +46,7 @@ function logTable({ lanes, steps, entries }, cursor) {
     return found;
   }
 
-  function writeLogs(states) {
-    const step = steps[cursor.current];
+  function writeLogs(states, step) {
     const changed = new Set(step.add ?? []);
     const last = Math.max(0, ...states.map((one) => one.last));
     const low = Math.max(
@@ -84,9 +83,10 @@ function logTable({ lanes, steps, entries }, cursor) {
     "Number and colour: term. Frame: solid = committed here, dashed = not. " +
     "\u2713 applied, ~ not on disk yet, S the snapshot ends here, \u2260 logs differ at this index, bright frame: just added.";
   const writeLogsIfNew = onlyIfNew(writeLogs);
-  return (states) => {
+  return (states, number) => {
+    const marked = Math.min(number, cursor.current); // a live run's last steps are mostly heartbeats
     const shown = states.map(({ log, sees, revision, elapsed, timeout, ...values }) => values);
-    writeLogsIfNew(JSON.stringify([cursor.current, cursor.following, shown]), states);
+    writeLogsIfNew(JSON.stringify([marked, cursor.following, shown]), states, steps[marked]);
   };
 }
 

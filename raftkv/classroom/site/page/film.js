@@ -21,12 +21,13 @@ const isIn = (flights, flight) => flights.some((other) => isSameMessage(flight, 
 
 export class Film {
   frames = [];
-  position = 0;
+  position = 0; // of the frame that is drawn, also during an animation
   picture;
   markOf = () => null; // returns what to mark in the frame at a position; see `Picture.draw`
   #root;
   #onFrame;
   #finish = null; // ends the running animation
+  #stepEnd; // the position at which that animation ends
   #target = null; // where `playTo` is going
 
   // `actions` go to `clusterView`. `onFrame` is called with the position of each frame that is drawn.
@@ -72,6 +73,7 @@ export class Film {
   }
 
   #draw(position, shareOf, callShare) {
+    this.position = position;
     this.#onFrame(position); // first, because a longer caption leaves less room for the picture
     // A hidden picture is resized, and so repainted, when it returns.
     if (!this.#root.querySelector(".stage").offsetParent) return;
@@ -87,16 +89,15 @@ export class Film {
   // Jump to a frame.
   show(position) {
     this.stop();
-    this.position = position;
     this.#draw(position);
   }
 
-  // Jump to the end of what `playTo` is playing.
+  // Jump to the end of what `playTo` or `step` is playing.
   skip() {
-    if (!this.isPlaying) return;
-    this.position = this.#target.position;
+    if (!this.isPlaying && !this.#finish) return;
+    const end = this.#target?.position ?? this.#stepEnd;
     this.#finish?.();
-    this.#draw(this.position);
+    this.#draw(end);
   }
 
   // Play a chapter's frames up to a position. Resolves to false if something else has taken over the film.
@@ -124,7 +125,7 @@ export class Film {
     const end = hasNewCall ? 1 + CALL_MILLISECONDS / speed / duration : 1; // as a share of the duration
     const arrival = kind === "delivery" ? ARRIVAL : 0;
     const begun = performance.now();
-    this.position = to;
+    this.#stepEnd = to;
 
     const drawAt = (share) => {
       if (prefersStill()) return this.#draw(to);

@@ -23,6 +23,7 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   let address; // the page's address while it is that of this run
   let askedFor; // the exercise that the address has asked for, even if its answer is not started
   let waiting = 0; // the tasks in the queue
+  let menus = 0; // how many have been opened
   const inTurn = createQueue();
 
   const film = new Film(
@@ -33,7 +34,7 @@ export function playView({ cores, exercises, invariants, scenarios }) {
       onLink: (one, other, isCut) => act(() => linkMove(one, other, isCut, film.frame.cut)),
       onMessage: showMessage,
     },
-    writeNews,
+    showFrame,
   );
   film.markOf = (position) => {
     const violation = film.frames[position].violations.findLast((one) => one.lane !== undefined);
@@ -52,7 +53,10 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     if (film.frame && at("notice").dataset.kind === "playground failure") notify("");
     at("play-cluster").setAttribute("aria-busy", ++waiting > 0);
     try {
-      await inTurn(task);
+      await inTurn(() => {
+        film.skip(); // a task begins at a whole frame
+        return task();
+      });
       return true;
     } catch (error) {
       isRunning = false;
@@ -99,19 +103,20 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   }
 
   async function forward() {
+    const menusBefore = menus;
     let moved;
     await enqueue(async () => {
       if (!film.frame) return;
       const needsMove = film.position === film.lastPosition && !film.frame.stopped;
       if (needsMove) await load(script, core, { advance: true });
-      if (at("menu").open) return;
+      if (menus !== menusBefore) return; // the menu's move is meant for the frame that is shown
       if (film.position === film.lastPosition) {
         isRunning = false;
         return;
       }
-      const known = film.frame.violations.length;
+      const { violations } = film.frames[film.position + 1];
+      if (violations.length > film.frame.violations.length) isRunning = false;
       moved = film.step(Number(at("pace").value));
-      if (film.frame.violations.length > known) isRunning = false;
     });
     await moved;
   }
@@ -167,6 +172,14 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   }
 
   // ---------------------------------------------------------------- drawing
+
+  let shownFrame;
+  function showFrame(position) {
+    if (film.frame === shownFrame) return;
+    shownFrame = film.frame;
+    writeNews(position);
+    paint();
+  }
 
   function writeNews(position) {
     const latest = film.frames.findLast((frame, place) => place <= position && frame.news.length > 0);
@@ -266,10 +279,13 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     return button(`Release ${kind} ${from} \u2192 ${to}`, () => act(moveOf));
   }
 
-  // Return an item for each move that `offers` returns. The run is paused while the menu is open.
-  function menuItems(offers) {
+  // Open a menu with an item for each move that `offers` returns. The run waits at the frame that is shown.
+  function showMoves(anchor, menu, offers) {
     const moveNamed = (label) => offers().find((offer) => offer.label === label)?.move;
-    return offers().map(({ label }) => ({ label, action: () => act(() => moveNamed(label)) }));
+    const items = offers().map(({ label }) => ({ label, action: () => act(() => moveNamed(label)) }));
+    menus++;
+    film.stop();
+    showMenu(anchor, { ...menu, items });
   }
 
   function showMember(name, anchor) {
@@ -277,12 +293,8 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     const exists = () => film.members.some((member) => member.name === name);
     const offers = () =>
       exists() ? memberMoves(name, film.members, film.frame.removed, parts, command) : [];
-    showMenu(anchor, {
-      title: name,
-      text: name in film.frame.removed ? "It was removed from the cluster, and cannot rejoin." : "",
-      facts: film.picture.factsOf(name, film.frame),
-      items: menuItems(offers),
-    });
+    const text = name in film.frame.removed ? "It was removed from the cluster, and cannot rejoin." : "";
+    showMoves(anchor, { title: name, text, facts: film.picture.factsOf(name, film.frame) }, offers);
   }
 
   function showMessage({ flight }, anchor) {
@@ -293,7 +305,7 @@ export function playView({ cores, exercises, invariants, scenarios }) {
       return found ? messageMoves(found, soFar()) : [];
     };
     const title = `${flight.kind} from ${flight.from} to ${flight.to}`;
-    showMenu(anchor, { title, facts: Object.entries(flight.fields), items: menuItems(offers) });
+    showMoves(anchor, { title, facts: Object.entries(flight.fields) }, offers);
   }
 
   // ---------------------------------------------------------------- input
