@@ -27,7 +27,7 @@ from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreCluster, Impossible,
 from raftkv.lab.rafttest.describe import describe_entries, describe_snapshot, name
 from raftkv.lab.rafttest.script import Interpreter
 from raftkv.lab.sim.report.script_timeline import ScriptTimeline
-from raftkv.raft import Entry, EntryKind, Message, Snapshot
+from raftkv.raft import Entry, EntryKind, Message, Part, Snapshot
 from raftkv.server.node.display import message_text
 
 MAX_MOVES = 3000
@@ -68,6 +68,12 @@ ACTIONS = {
     "change": "{0} is asked for a membership change: {1} {2}",
 }
 """Captions for the commands that have no output of their own."""
+
+NEEDED_PARTS = {
+    "snapshot": (Part.SNAPSHOTS, "this core has no snapshots"),
+    "start": (Part.MEMBERSHIP, "this core cannot change its members"),
+}
+"""The commands that need a feature, and that a core without it does not refuse by itself."""
 
 DELIVERIES_PER_TICK = 6
 """Rounds of messages after which a tick follows, even if more are in flight."""
@@ -131,8 +137,6 @@ class Playground:
         """The frame after the last move."""
         self._core = core
         self._answer = answer
-        # Under a twist, a member may be right not to stand for election.
-        self._refusals = (Impossible, NotLive) if twist_rules else (Impossible,)
         self._violations: dict[str, dict[str, Any]] = {}
         self._news: list[str] = []
         self._interpreter = Interpreter(
@@ -208,19 +212,29 @@ class Playground:
         self._frames.append(self.frame)
 
     def _run(self, command: str) -> None:
+        verb, *words = command.split()
+        # A member may be right not to stand for election: it may be no voter, or a twist's witness.
+        refusals = (Impossible, NotLive) if verb in ("timeout", "campaign") else (Impossible,)
         try:
+            self._check_part(verb)
             with self._timeline.command():
                 output = self._interpreter.run_or_refuse(command)
-            verb, *words = command.split()
             if verb in ACTIONS:
                 self._news.append(ACTIONS[verb].format(*words))
             self.output += output
             self._news += filter(NEWS.match, output)
-        except self._refusals as error:
+        except refusals as error:
             self.has_skipped = True
             self._news.append(f"{command} is not possible: {error}")
         if FIRST_COMMAND.fullmatch(command):  # it has made a new cluster
             self._timeline = ScriptTimeline(self.group)
+
+    def _check_part(self, verb: str) -> None:
+        """Raise Impossible if the core lacks the feature that a command needs."""
+        if verb in NEEDED_PARTS:
+            part, reason = NEEDED_PARTS[verb]
+            if part not in self.group.parts:
+                raise Impossible(reason)
 
     def _noting(self, rule: Rule) -> Rule:
         """Return an invariant that records its first violation instead of ending the run."""

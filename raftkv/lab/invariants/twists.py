@@ -42,7 +42,8 @@ class Twist(NamedTuple):
 def weighted_votes(step: Step, ledger: Ledger) -> str | None:
     """The first voter counts twice in every majority, both for votes and for replicas."""
     configuration = step.after.configuration
-    twice = configuration._replace(voters=(configuration.voters[0], *configuration.voters))
+    first = configuration.voters[:1]  # a member that joins knows no voters
+    twice = configuration._replace(voters=(*first, *configuration.voters))
     weighed = step._replace(after=step.after._replace(configuration=twice))
     return leader_has_majority.check(weighed, ledger) or committed_is_on_majority.check(weighed, ledger)
 

@@ -1,10 +1,11 @@
 // The playground's controls. The run is its script: every action adds a move to it, and Python runs that.
-// All actions wait in one queue, and each is computed at its turn.
+// All actions wait in one queue, and each is computed at its turn. The run is saved work; see runs.js.
 import { Film, isSameMessage } from "./film.js";
 import { linkTo, scriptIn } from "./link.js";
 import { addMove, contactOf, linkMove, memberMoves, messageMoves } from "./moves.js";
 import { python } from "./python.js";
 import { createQueue } from "./queue.js";
+import { copyOfLastRun, newRunId, saveRun, savedRun } from "./runs.js";
 import { onSaved } from "./storage.js";
 import { button, notify, showMenu } from "./widgets.js";
 import { isSaved, isStarted, workOn } from "./work.js";
@@ -14,6 +15,7 @@ const OWN_CODE = "own"; // in a link, in place of the core, when the run was on 
 const OLD_CODE = "old"; // in the list of cores, while the run is on an answer that has been edited since
 
 export function playView({ cores, exercises, invariants, scenarios }) {
+  let runId;
   let script = [];
   let core = "raftkv"; // as in calls.py: the name of a core, or an answer
   let parts = []; // the core's features
@@ -23,6 +25,7 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   let address; // the page's address while it is that of this run
   let askedFor; // the exercise that the address has asked for, even if its answer is not started
   let waiting = 0; // the tasks in the queue
+  let openings = 0; // how often an address has been opened
   let menus = 0; // how many have been opened
   const inTurn = createQueue();
 
@@ -65,6 +68,7 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     } finally {
       at("play-cluster").setAttribute("aria-busy", --waiting > 0);
       paint();
+      if (!isRunning) save();
     }
   }
 
@@ -81,12 +85,21 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     paint();
   }
 
-  // Make the address that of this run, so that a reload returns to it. A random run has none.
+  // Save the run if it has changed. While time passes, only a move of the reader's or leaving the page calls this.
+  const saveIfNew = onlyIfNew(saveRun);
+  function save() {
+    if (!film.frame) return;
+    const run = { id: runId, core, script, position: film.position, isRunning };
+    saveIfNew(JSON.stringify(run), run);
+  }
+
+  // Save the run, and make the address that of this run. A random run has none.
   async function writeAddress(isRandom = address === "#play") {
+    save();
     let wanted = "#play";
     if (core.number !== undefined) wanted = `#play/code/${core.number}`;
     else if (!isRandom) wanted = await linkTo(core, script);
-    if (location.hash === address) history.replaceState(null, "", (address = wanted));
+    if (location.hash === address) history.replaceState({ runId }, "", (address = wanted));
   }
 
   // Make the move that `moveOf` returns at its turn, if any. It replaces whatever came after that moment.
@@ -124,6 +137,7 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   async function setRunning(wanted) {
     isRunning = wanted;
     paint();
+    save();
     if (isStepping) return;
     isStepping = true;
     while (isRunning && isOpen && film.frame && !at("menu").open) await forward();
@@ -132,21 +146,29 @@ export function playView({ cores, exercises, invariants, scenarios }) {
 
   // Pause, and run a task that begins another run. Resolves to whether it has.
   function begin(task) {
+    save();
     isRunning = false;
     notify("");
     return enqueue(task);
   }
 
-  // Run a script from its start, and show it at `position`. An answer is taken as it is saved now.
-  async function replay(moves, coreName, position = Infinity) {
-    await load(moves, coreNamed(coreName), { restart: true });
+  // Run a script from its start, and show it at `position`. Without an `id`, it is a new run.
+  async function replay(moves, chosen, position = Infinity, id = newRunId()) {
+    await load(moves, chosen, { restart: true });
+    runId = id;
     jump(position);
   }
 
   async function replayRandom(coreName) {
-    await replay([`cluster 5 chance ${Math.floor(Math.random() * 1000)}`, "tick all 8"], coreName);
-    await writeAddress(true);
+    await replay([`cluster 5 chance ${Math.floor(Math.random() * 1000)}`, "tick all 8"], coreNamed(coreName));
     isRunning = true;
+    await writeAddress(true);
+  }
+
+  async function restore(run) {
+    const isOffered = Object.hasOwn(exerciseOf(run.core.number)?.tasks ?? {}, run.core.twist);
+    await replay(run.script, isOffered ? run.core : knownCore(run.core), run.position, run.id);
+    isRunning = run.isRunning;
   }
 
   async function newRun() {
@@ -155,15 +177,19 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   }
 
   // Repeat the run so far on another core.
+  async function replayOn(coreName) {
+    if (!film.frame) return replayRandom(coreName);
+    isRunning = false;
+    await replay(script, coreNamed(coreName), film.position, runId);
+    await writeAddress();
+  }
+
   async function useCore(name) {
-    await begin(async () => {
-      if (!film.frame) return replayRandom(name);
-      await replay(script, name, film.position);
-      await writeAddress();
-    });
+    await begin(() => replayOn(name));
     setRunning(isRunning);
   }
 
+  // An answer is taken as it is saved now.
   function coreNamed(name) {
     const exercise = exerciseOf(name);
     if (!exercise) return knownCore(name);
@@ -364,7 +390,7 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   // `step` is the step of the scenario's own page, if that showed every message.
   async function openScenario({ script: moves, core: coreName, ends }, chapter, step) {
     const movesSoFar = ends[Number(chapter) - 1] ?? 1;
-    await replay(moves, coreName, movesSoFar - 1);
+    await replay(moves, knownCore(coreName), movesSoFar - 1);
     if (!step || film.frame.step <= Number(step)) return;
     jump(film.frames.findLastIndex((frame) => frame.step <= Number(step)));
     if (film.frame.step < Number(step)) {
@@ -373,11 +399,7 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   }
 
   async function openLink(coreName, packedScript, member) {
-    const moves = await scriptIn(packedScript ?? "").catch((error) =>
-      notify(`The playground cannot start: ${error.message}.`),
-    );
-    if (!moves) return;
-    await replay(moves, knownCore(coreName));
+    await replay(await scriptIn(packedScript ?? ""), knownCore(coreName));
     if (coreName === OWN_CODE) {
       notify(
         "This run was made on its sender's own code, which a link does not hold. Here the same steps run on raftkv's core, so the outcome may differ.",
@@ -390,30 +412,48 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     if (anchor) isRunning = true;
   }
 
+  // Go on with a saved run, or else with the last one. An answer that it runs on may have changed since.
+  async function resume(saved, exercise) {
+    const run = saved ?? (film.frame ? null : copyOfLastRun());
+    if (run && run.id !== runId) await restore(run);
+    const wanted = exercise ?? exerciseOf(core.number);
+    if (wanted && (wanted.number !== core.number || !isSaved(wanted, core))) await replayOn(wanted.number);
+    else if (!film.frame) await replayRandom(core);
+  }
+
   // Routes: nothing, `code/N`, `scenario/NAME/CHAPTER` with an optional step, or `run/CORE/SCRIPT` with an optional
-  // member to select.
+  // member to select. An address that was open before has its own run by now.
   async function open(kind, name, detail, last) {
+    const opening = ++openings;
+    const saved = savedRun(history.state?.runId);
     isOpen = true;
     address = location.hash;
     askedFor = kind === "code" ? exerciseOf(name) : undefined;
     paint();
-    if (kind === "scenario" && Object.hasOwn(scenarios, name)) {
-      await begin(() => openScenario(scenarios[name], detail, last));
-    } else if (kind === "run") {
-      await begin(() => openLink(name, detail, last));
-    } else if (kind === "code" || core.number !== undefined) {
-      await useCore(kind === "code" ? name : core.number); // the answer may have changed
-    } else if (!film.frame) {
-      await begin(() => film.frame || replayRandom(core));
+    let task = () => resume(saved, saved ? undefined : askedFor);
+    if (!saved && kind === "run") task = () => openLink(name, detail, last);
+    if (!saved && kind === "scenario" && Object.hasOwn(scenarios, name)) {
+      task = () => openScenario(scenarios[name], detail, last);
     }
+    const hasBegun = await begin(task);
+    if (hasBegun && opening === openings && location.hash === address) history.replaceState({ runId }, "");
     setRunning(isRunning);
     if (!film.frame) at("invariants").textContent = "No cluster is running. Press New run to start one.";
   }
+
+  // Two entries of the history can have the same address, and then the site's router hears of no change.
+  window.addEventListener("popstate", () => {
+    if (!isOpen || location.hash !== address) return;
+    if (history.state?.runId !== runId) open(...address.split("/").slice(1));
+  });
+  window.addEventListener("pagehide", save);
+  document.addEventListener("visibilitychange", save); // a phone ends a hidden page without an event
 
   return {
     open,
     close() {
       isOpen = false;
+      save();
     },
   };
 }
