@@ -54,13 +54,14 @@ class TextError(ValueError):
 
 
 @cache  # a command may read a file several times
-def _warn_once(text: str) -> None:
+def warn_once(text: str) -> None:
+    """Log a warning, unless it has been given since the last ``warn_once.cache_clear()``."""
     import logging  # without a handler, it prints the line on stderr
 
     logging.getLogger(__name__).warning("raftkv: %s", text)
 
 
-def decode(data: bytes, name: str = "", warn: Callable[[str], None] = _warn_once) -> str:
+def decode(data: bytes, name: str = "", warn: Callable[[str], None] = warn_once) -> str:
     """Return the text of a file, without its BOM and with LF line ends. Raises TextError.
 
     The encoding is the first that fits of: the BOM's, UTF-8, this system's code page, and Windows-1252. Since

@@ -82,6 +82,13 @@ def check(number: int, source: str, options: dict[str, Any]) -> dict[str, Any]:
     return check_source(number, source, **options)
 
 
+def names_in(answer: str) -> list[str]:
+    """Return the names that the check of exercise 0 reads in a typed answer."""
+    from raftkv.classroom.exercises import ex00_tape
+
+    return ex00_tape.names_in(answer)
+
+
 def install(archive: str) -> None:
     """Unpack a library, which is a zip archive in base 64, beside raftkv."""
     with ZipFile(BytesIO(base64.b64decode(archive))) as files:
@@ -96,7 +103,9 @@ def unpack(files: list[tuple[str, str]]) -> dict[str, Any]:
     or was read in a code page.
     """
     from raftkv.classroom.grading.uploads import list_uploads
+    from raftkv.text.files import warn_once
 
+    warn_once.cache_clear()  # one Python serves all of a page's uploads
     # Without a handler, a warning of the decoder goes to stderr, which the reader does not see.
     with TemporaryDirectory() as directory, redirect_stderr(StringIO()) as warnings:
         for name, data in files:
@@ -178,6 +187,7 @@ def _playground(core: CoreChoice, first: str) -> Playground:
 CALLS: dict[str, Callable[..., Any]] = {
     "prepare": prepare,
     "check": check,
+    "names": names_in,
     "attempt": attempt,
     "repeat": repeat,
     "click": click,

@@ -24,6 +24,7 @@ const TITLES = {
   broken: ["harm", "This schedule breaks it."],
   error: ["harm", "It stops with an error."],
   invalid: ["miss", "It cannot be run."],
+  unfinished: ["miss", "The search could not finish."],
 };
 
 // Each entry has the word of the chapters from which on it is shown.
@@ -171,6 +172,7 @@ export class Repair {
     editor?.show(this.#source, !isFromAnotherTab);
     if (this.#judged === null || this.#isOld === (this.#source !== this.#judged)) return;
     this.#isOld = !this.#isOld;
+    editor?.mark(null);
     this.#write();
   }
 
@@ -188,8 +190,8 @@ export class Repair {
     this.#write();
     const verdict = await this.#call("judge", this.#screen.task.challenge, source).catch((error) => {
       const isStuck = error instanceof Interrupted && error.reason === "stuck";
-      const text = isStuck ? "It computes for ever, without an await." : `Python stopped: ${error.message}`;
-      return { verdict: "invalid", text, line: 0, run: null };
+      const text = isStuck ? "It computes for ever, without an await." : error.message;
+      return { verdict: isStuck ? "invalid" : "unfinished", text, line: 0, run: null };
     });
     if (current !== this || source !== this.#judged) return;
     this.#verdict = verdict;
@@ -197,6 +199,14 @@ export class Repair {
     if (verdict.verdict === "broken" && !this.#isOld) this.#watch();
     else this.#write();
     at("learn-activity").querySelector("[role=status]").scrollIntoView({ block: "nearest" });
+  }
+
+  #reset() {
+    if (!confirm("Replace your program with the starting one?")) return;
+    this.#judged = this.#verdict = null;
+    this.save(this.#original);
+    editor?.mark(null);
+    this.#write();
   }
 
   #watch() {
@@ -260,9 +270,7 @@ export class Repair {
       { title: "Ctrl-Enter" },
     );
     search.setAttribute("aria-disabled", this.#isBusy && !this.#isOld);
-    const reset = button("Reset", () => {
-      if (confirm("Replace your program with the starting one?")) this.save(this.#original);
-    });
+    const reset = button("Reset", () => this.#reset());
     return [search, ...(this.#verdict?.run ? [watch] : []), make("span", "grow"), reset, leave];
   }
 }

@@ -1,14 +1,12 @@
 // An exercise without code: a recorded run to step through, and questions about it. The answers are kept as
 // lines of the exercise's file, so that they are checked, saved and handed in like any other answer.
 import { Film } from "./film.js";
+import { python } from "./python.js";
 import { button } from "./widgets.js";
 
 const assignmentOf = (name) => new RegExp(`^${name}\\s*=([^#\\n]*)`, "gm");
 
-function answerIn(source, name) {
-  const value = [...source.matchAll(assignmentOf(name))].at(-1)?.[1] ?? "";
-  return value.toLowerCase().match(/\w+/g) ?? [];
-}
+const answerIn = (source, name) => [...source.matchAll(assignmentOf(name))].at(-1)?.[1] ?? "";
 
 function withAnswer(source, name, words) {
   const line = `${name} = ${words.length ? `"${words.join(" ")}"` : "..."}  `;
@@ -56,6 +54,19 @@ export function createTrace({ film: recording, lines, questions }, onChange) {
     return found;
   }
 
+  // An uploaded file can say "no one" or "server 2". Python then reads it as the check does.
+  async function writeTicks({ name, choices }) {
+    const answer = answerIn(source, name);
+    const tick = (names) => {
+      for (const box of document.getElementsByName(name)) box.checked = names.includes(box.value);
+    };
+    const words = answer.match(/\w+/g) ?? [];
+    tick(words);
+    if (words.every((word) => choices.includes(word))) return;
+    const names = await python("names", answer).catch(() => words); // a check reports any problem
+    if (answer === answerIn(source, name)) tick(names);
+  }
+
   const items = lines.map(({ text }, place) =>
     make(
       "li",
@@ -78,10 +89,9 @@ export function createTrace({ film: recording, lines, questions }, onChange) {
   return {
     showLine,
     open(text) {
+      if (text === source) return;
       source = text;
-      for (const box of at("questions").querySelectorAll("input")) {
-        box.checked = answerIn(source, box.name).includes(box.value);
-      }
+      questions.forEach(writeTicks);
     },
     // Mark the question with this name as wrong, or none.
     mark(name) {

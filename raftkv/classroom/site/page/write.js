@@ -51,11 +51,23 @@ export function writeView({ chapters, exercises }) {
     });
   }
 
+  // The student reads a report while repairing the answer, so it keeps its place and what is unfolded in it.
+  let shownReport;
+  function writePanel(report, kind, parts) {
+    const panel = at("result");
+    const isSame = Boolean(report) && report === shownReport;
+    const wereOpen = [...panel.querySelectorAll("details")].map((one) => one.open);
+    const { scrollTop, scrollHeight } = panel;
+    shownReport = report;
+    panel.className = kind;
+    panel.replaceChildren(...parts);
+    if (isSame) panel.querySelectorAll("details").forEach((one, place) => (one.open = wereOpen[place]));
+    panel.scrollTop = isSame && scrollTop > 0 ? scrollTop + panel.scrollHeight - scrollHeight : 0;
+  }
+
   const writeResult = onlyIfNew((check) => {
     const [kind, ...parts] = resultPanel(check);
-    at("result").className = kind;
-    at("result").replaceChildren(...parts);
-    at("result").scrollTop = 0;
+    writePanel(showsSolution ? null : check?.verdict, kind, parts);
     const verdict = kind === "wrong" ? check.verdict : null;
     editor?.mark(verdict?.line);
     trace?.mark(verdict?.method);
