@@ -1,5 +1,6 @@
 """The Python that the page downloads: Pyodide, its standard library, and the part of raftkv that it needs."""
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from importlib.metadata import distribution
 from io import BytesIO
@@ -9,6 +10,7 @@ from zipfile import ZipFile, ZipInfo
 import msgpack
 
 import raftkv
+from raftkv import viewer
 from raftkv.classroom.exercise import EXERCISES_DIRECTORY, Lesson
 from raftkv.classroom.site.bytecode import STANDARD_LIBRARY, compile_imported
 
@@ -27,8 +29,9 @@ NOT_IN_THE_BROWSER = (
     *("cli/", "classroom/site/page/", "classroom/site/chapters/", "lab/chaos/", "testing/"),
     *("classroom/outlines.py", "lab/outputs.py"),
     *(f"classroom/site/{name}.py" for name in ("builder", "bytecode", "packages", "runtime")),
+    *(f"viewer/{name}" for name in (*viewer.LIVE_SCRIPTS, "live.css", "live.html")),
 )
-"""The parts of the package that no check imports."""
+"""The parts of the package that no check uses."""
 
 LOADED_LATER = ("classroom/site/programs/",)
 """The part of the package that the page fetches when a chapter needs it."""
@@ -45,6 +48,9 @@ UNUSED_STANDARD_MODULES = (
     *("pydoc", "smtplib", "socketserver", "sqlite3", "tarfile", "wave", "wsgiref", "xml", "xmlrpc"),
 )
 """Standard modules for which an answer has no use. They are left out unless the site imports them."""
+
+UNUSED_CODE_PAGES = re.compile(r"encodings/(cp(?!437|1252)|iso|mac_|koi8|euc|gb|big5|shift_jis).*")
+"""Most of Python's code pages. An upload is in Unicode or Windows-1252, and a zip's names may be in 437."""
 
 
 def runtime_files(pyodide: Mapping[str, bytes], lessons: Sequence[Lesson], cache: Path) -> dict[str, bytes]:
@@ -123,7 +129,7 @@ def _standard_library(archive: bytes, bytecode: Mapping[str, bytes]) -> dict[str
             top_module = name.partition("/")[0].removesuffix(".py")
             if compiled := bytecode.get(f"{STANDARD_LIBRARY}{name}c"):
                 files[f"{name}c"] = compiled
-            elif top_module not in UNUSED_STANDARD_MODULES:
+            elif top_module not in UNUSED_STANDARD_MODULES and not UNUSED_CODE_PAGES.match(name):
                 files[name] = library.read(name)
     return files
 
