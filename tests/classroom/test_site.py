@@ -23,13 +23,15 @@ from raftkv.classroom.lecture import LECTURES
 from raftkv.classroom.site import builder, bytecode, packages, runtime
 from raftkv.classroom.site.calls import Player, call, unpack
 from raftkv.classroom.site.chapter import read_chapters
+from raftkv.classroom.site.cores import CORES
 from raftkv.classroom.site.front import SERVERS, FrontCluster, play_clicks
 from raftkv.classroom.site.packages import Package, fetch
-from raftkv.classroom.site.playground import MAX_MOVES
+from raftkv.classroom.site.playground import MAX_MOVES, Playground
 from raftkv.classroom.site.program_recording import split_off
 from raftkv.classroom.site.recording import record_demonstration, record_trace
 from raftkv.cli.main import main
 from raftkv.errors import ConfigError
+from raftkv.lab.invariants.twists import TWISTS
 from raftkv.lab.outputs import write_generated
 from tests.checkout import ROOT
 from tests.classroom.answers import COUNTS_OLD_TERMS
@@ -134,6 +136,41 @@ def test_refused_and_impossible_moves_are_explained_and_the_run_goes_on():
         ["restart n1 is not possible: n1 is running"],
         ["crash n9 is not possible: there is no n9"],
     ]
+    assert not played[-1]["stopped"]
+
+
+@pytest.mark.parametrize(
+    "core",
+    ["paper", {"number": 14, "twist": "weighted_votes"}, {"number": 14, "twist": "terms_in_turn"}],
+    ids=str,
+)
+def test_a_move_that_needs_a_feature_is_refused_by_a_core_without_it(core):
+    if not isinstance(core, str):
+        core = core | {"source": lessons()[14].twisted(core["twist"]).answer}
+    moves = [
+        "snapshot n1",
+        "crash n1",
+        "restart n1",
+        "start n6; change n1 add-learner n6",
+        "timeout n6",
+        "tick all 40",
+    ]
+    played = frames([*ELECTED, *moves], core)
+    assert (played[-1]["violations"], played[-1]["stopped"]) == ([], False)
+    assert "snapshot n1 is not possible: this core has no snapshots" in news(played)
+    assert "start n6 is not possible: this core cannot change its members" in news(played)
+
+
+def test_the_weighted_invariant_accepts_a_member_that_knows_no_voters():
+    playground = Playground(CORES["raftkv"], "cluster 3", twist_rules=TWISTS["weighted_votes"].rules)
+    for move in ("timeout n1", "stabilize", "start n4"):
+        playground.play(move)
+    assert playground.frame["violations"] == []
+
+
+def test_a_timeout_of_a_member_without_a_vote_is_refused():
+    played = frames([*ELECTED, "start n6", "timeout n6"])
+    assert played[-1]["news"] == ["timeout n6 is not possible: n6 does not stand for election"]
     assert not played[-1]["stopped"]
 
 
@@ -368,6 +405,8 @@ def test_the_page_gets_bytecode_for_what_it_imports_and_the_modules_that_an_answ
     assert not allowed & set(runtime.UNUSED_STANDARD_MODULES)
     assert any(name.startswith("raftkv/raft/__pycache__/core.") for name in own)
     assert "raftkv/raft/core.py" in own and "raftkv/server/main.py" not in own
+    assert "encodings/cp1252.py" in standard and "encodings/cp1251.py" not in standard
+    assert "raftkv/viewer/app.js" in own and "raftkv/viewer/live.js" not in own
     assert "raftkv/server/node/entries.py" in own  # imported when a follower forwards a write
 
 

@@ -12,7 +12,8 @@ from raftkv.classroom.exercise import lessons
 from raftkv.classroom.site.builder import site_server, write_site
 from raftkv.lab.cluster import LocalCluster, free_ports
 from raftkv.server.api.debug.live import FRAME_FAILED
-from tests.page.course import SITE_PATH
+from tests.page.course import SITE_PATH, START_MILLISECONDS
+from tests.page.firefox import FirefoxPage, firefox
 from tests.page.tab import PROJECTOR, Tab, watch_errors
 from tests.programs import require
 
@@ -73,6 +74,28 @@ def course_page(shared_course_page: tuple[Page, list[str]]) -> Iterator[Page]:
     found = list(errors)
     errors.clear()
     assert found == []
+
+
+@pytest.fixture(params=["chromium", "firefox"])
+def any_page(
+    request: pytest.FixtureRequest, browser: Browser, tmp_path: Path
+) -> Iterator[Page | FirefoxPage]:
+    """An empty tab of a new profile without animations, in each browser."""
+    if request.param == "firefox":
+        (nowhere,) = free_ports(1)
+        (tmp_path / "profile").mkdir()
+        with firefox(tmp_path / "profile", nowhere, reduced_motion=True) as session:
+            session.send(
+                "WebDriver:SetWindowRect", width=PROJECTOR["width"], height=PROJECTOR["height"] + 100
+            )
+            yield FirefoxPage(session)
+        return
+    with browser.new_context(viewport=PROJECTOR, reduced_motion="reduce") as context:
+        exceptions: list[str] = []
+        context.on("weberror", lambda error: exceptions.append(str(error.error)))
+        context.set_default_timeout(START_MILLISECONDS)
+        yield context.new_page()
+        assert exceptions == []
 
 
 @pytest.fixture(scope="module")

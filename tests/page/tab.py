@@ -42,6 +42,17 @@ def watch_errors(page: Page) -> list[str]:
     return errors
 
 
+def text_of(page: Page, selector: str) -> str:
+    """Return the text of the first element that matches, in either browser."""
+    return page.evaluate("(selector) => document.querySelector(selector).textContent", selector)
+
+
+def wait_for(page: Page, selector: str, text: str = "") -> None:
+    """Wait until an element matches and has this in its text, in either browser."""
+    has_text = "([selector, text]) => document.querySelector(selector)?.textContent.includes(text)"
+    page.wait_for_function(has_text, arg=[selector, text])
+
+
 def assert_on_first_screen(page: Page, *selectors: str) -> None:
     """Check that the page does not scroll sideways, and that these elements are fully visible."""
     assert page.evaluate("document.documentElement.scrollWidth - window.innerWidth") <= 0

@@ -86,6 +86,16 @@ class Reader:
         self.page = next(tab for tab in self.tabs if tab is not self.page)
         self.page.bring_to_front()
 
+    def reload(self):
+        self.page.reload()
+        self.page.wait_for_selector(".view:visible")
+
+    def leave_and_go_back(self):
+        self.page.click("#bar a[href='#watch']")
+        self.page.wait_for_selector("#watch-view:visible")
+        self.page.go_back()
+        self.page.wait_for_selector("#watch-view", state="hidden")
+
     def act(self, *actions):
         """Take random actions. Meanwhile Python is slow or fast, and the reader may change tabs."""
         for _ in range(ACTIONS):
@@ -217,7 +227,7 @@ def test_a_challenge_saves_each_accepted_move(reader):
     reader.open_everywhere(address)
     write, wait = lambda: move("Write", "write"), lambda: move("Let time pass", "wait")
     for _ in range(2):
-        reader.act(write, write, wait, undo, lambda: visit(reader.page, address))
+        reader.act(write, write, wait, undo, lambda: visit(reader.page, address), reader.leave_and_go_back)
         assert saved_moves(reader.page) == moves
     reader.assert_as_fresh(address, look, has_python=True)
 
@@ -240,7 +250,7 @@ def test_looking_adds_no_moves_and_no_ticks(reader):
     def reveal():
         for _ in range(reader.random.randint(1, 3)):  # fewer than the solution has moves
             if reader.page.evaluate("location.hash") == f"#{address}":
-                reader.page.keyboard.press("ArrowRight")
+                reader.page.keyboard.press(reader.random.choice(["ArrowRight", "PageDown", "Space"]))
 
     def back_from_a_chapter():
         visit(reader.page, f"learn/{reader.random.choice(CHAPTERS[1:11]).name}")
@@ -274,7 +284,8 @@ def test_the_playground_makes_each_move_once_and_in_order(reader):
             scripts[reader.page].pop()
 
     reader.open_everywhere(link_to("raftkv", start))
-    reader.act(write, write, write, heal, back)
+    reader.act(write, write, write, heal, back, reader.leave_and_go_back)
+    reader.reload()
     for tab in reader.tabs:
         expect(tab.locator("#notice")).to_be_hidden()
         assert shared_script(tab) == scripts[tab]

@@ -131,7 +131,85 @@ def test_back_neither_finishes_a_chapter_nor_moves_the_bookmark_there(open_witho
     assert stored(page, "progress") == {"place": "copies/1", "done": []}
 
 
+def test_a_move_in_a_linked_challenge_moves_the_bookmark_and_space_still_shows_its_solution(page):
+    visit(page, "learn/one-server/2")
+    visit(page, "learn/copies/3")
+    assert stored(page, "progress")["place"] == "one-server/2"
+    make_move(page, "", "Write x=2")
+    assert stored(page, "progress")["place"] == "copies/3"
+    page.keyboard.press("Space")
+    expect(page.locator("#solution-clicks")).to_be_visible()
+    assert stored(page, "screen copies/3")["moves"] == ["write"]
+
+
+def test_a_report_keeps_its_place_while_the_answer_is_repaired(page):
+    visit(page, "write/6")
+    verdict_on(page, COUNTS_OLD_TERMS)
+    reason = page.locator("#result details")
+    reason.locator("summary").click()
+    before = reason.bounding_box()
+    assert page.evaluate("at('result').scrollTop") > 0
+    type_at_end(page, "#")
+    expect(page.locator("#result")).to_have_class("old")
+    assert reason.bounding_box() == pytest.approx(before, abs=3)  # its border gets thinner
+
+
+def test_the_ticks_of_an_uploaded_answer_are_what_the_check_reads(page):
+    visit(page, "write/0")
+    source = b'led_term_3 = "no one"\nled_term_4 = "Server 2"\nmay_vanish = "b and d"\ncommitted = "ac"\n'
+    upload = {"name": f"{lessons()[0].name}.py", "mimeType": "text/plain", "buffer": source}
+    page.locator("#files").set_input_files(upload)
+    expect(page.locator("#questions label:has(:checked)")).to_have_text(
+        ["nobody", "n2", "a", "c", "b", "d"], timeout=START_MILLISECONDS
+    )
+
+
+# ---------------------------------------------------------------- keys
+
+
+def test_space_presses_a_button_that_was_reached_with_tab_except_next(open_without_python):
+    page = open_without_python("learn/copies/3")
+    page.locator("#learn-next").focus()
+    for key in ("Tab", "Shift+Tab", "Space"):
+        page.keyboard.press(key)
+    expect(page.locator("#solution-clicks")).to_be_visible()
+    page.locator("#words").focus()
+    for key in ("Shift+Tab", "Tab", "Space"):
+        page.keyboard.press(key)
+    expect(page.locator("#words-dialog")).to_be_visible()
+
+
+def test_a_scenario_takes_its_keys_while_the_focus_is_on_its_list(open_without_python):
+    page = open_without_python("watch/election")
+    caption = page.frame_locator("#scenario-frame").locator("#caption-count")
+    expect(caption).to_contain_text("step 1 of")
+    page.click("label[for=scenario]")
+    page.keyboard.press("ArrowRight")
+    expect(caption).to_contain_text("step 2 of")
+    expect(page.locator("#scenario")).to_have_value("election")
+
+
 # ---------------------------------------------------------------- input during a wait
+
+
+def test_a_double_click_on_next_does_not_skip_the_challenge_that_follows(open_without_python):
+    page = open_without_python("learn/who-may-lead/2")
+    page.click("#learn-back")
+    expect(page.locator("#learn-next")).to_have_text("Next →")
+    page.hover("#learn-next")
+    for count in (1, 2):
+        page.mouse.down(click_count=count)
+        page.mouse.up(click_count=count)
+        expect(page.locator("#learn-next")).to_have_text("Skip →")
+    assert page.evaluate("location.hash") == "#learn/who-may-lead/2"
+
+
+def test_a_key_does_not_skip_a_screen_whose_programs_are_loading(open_without_python):
+    page = open_without_python("")
+    page.route("**/programs.js?*", lambda route: None)  # it gets no response
+    visit(page, "learn/etcd/2")
+    page.keyboard.press("Space")
+    assert page.evaluate("location.hash") == "#learn/etcd/2"
 
 
 def test_a_double_click_on_repeat_stays_for_the_rule(open_without_python):
@@ -211,6 +289,10 @@ def test_a_failed_download_of_python_is_not_called_loading(browser, course_url):
         expect(page.locator("#notice")).to_contain_text("Python did not load")
         expect(page.locator("#learn-caption")).not_to_contain_text("loading")
         assert stored(page, "screen copies/3")["moves"] == []
+        visit(page, "learn/etcd/4")
+        click(page, "Edit the program")
+        click(page, "Try to break it")
+        expect(page.locator("#repair-verdict strong")).to_have_text("The search could not finish.")
 
 
 @pytest.mark.long
@@ -238,6 +320,34 @@ def test_a_reload_returns_to_a_shared_run_with_the_readers_moves(page):
     page.reload()
     assert shared_script(page) == [*ELECTED, "heal"]
     expect(page.locator("#core")).to_have_value("paper")
+
+
+def test_a_reload_returns_to_a_scenario_on_the_readers_code_even_if_that_is_broken_by_now(page):
+    visit(page, "write/6")
+    type_all(page, COUNTS_OLD_TERMS)
+    visit(page, "play/scenario/figure-8/4")
+    settle(page)
+    page.get_by_label("Core").select_option("6")
+    before = shared_script(page)
+    page.click("#bar a[href='#write']")
+    type_all(page, "this is ( not Python")
+    page.go_back()
+    page.reload()
+    assert shared_script(page) == before
+    expect(page.locator("#core option:checked")).to_contain_text("before your last edit")
+
+
+def test_back_returns_to_an_earlier_run_that_has_the_same_address(page):
+    visit(page, link_to("raftkv", ELECTED))
+    page.click("#bar a[href='#play']")
+    settle(page)
+    page.evaluate("(address) => { location.hash = address; }", link_to("paper", ["cluster 4"]))
+    expect(page.locator("#core")).to_have_value("paper")
+    click(page, "New run")
+    expect(page).to_have_url(re.compile("#play$"))
+    page.go_back()
+    expect(page.locator("#core")).to_have_value("raftkv")
+    assert shared_script(page) == ELECTED
 
 
 def test_the_playground_says_when_it_runs_an_earlier_answer(page, course_url):

@@ -4,6 +4,7 @@ Whenever the cluster has come to rest, these must hold:
 
 1. Heal acts. A key's history and the watch equal the API's, or say why not.
 2. The members, cuts and keys on the page equal what the members report.
+3. An action on the cluster ends a pause. Space pauses or resumes, whatever was clicked before.
 """
 
 import re
@@ -15,7 +16,7 @@ from playwright.sync_api import expect
 
 from raftkv.client import BlockingClient
 from raftkv.lab.cluster import LocalCluster, free_ports
-from tests.page.tab import PROJECTOR, Tab
+from tests.page.tab import PROJECTOR, Tab, text_of, wait_for
 
 pytestmark = pytest.mark.e2e
 
@@ -81,8 +82,12 @@ class User:
         page.locator(f"#stage [data-member={self.random.choice(NAMES)}]").press("Enter")
         page.evaluate("document.querySelector('#member-commands .alarm:not([hidden])')?.click()")
 
+    def look_back(self, page):
+        page.click(self.random.choice(["#live", "#previous", "#previous-big", "#first"]))
+
     def act(self):
         on_the_page = [self.request, self.request, self.ask_for_history, self.click_link, self.crash]
+        on_the_page += [self.look_back, self.look_back]
         for _ in range(ACTIONS):
             action = self.random.choice([*on_the_page, self.kill, self.isolate, self.heal])
             action(self.random.choice(self.tabs).page)
@@ -190,3 +195,58 @@ def test_the_page_shows_what_the_members_report(browser, tmp_path, request, seed
             user.assert_keys_and_history()
             user.assert_watch()
         assert exceptions == []
+
+
+class Lecturer:
+    """One tab in either browser, whose user looks at the past between actions on the cluster."""
+
+    def __init__(self, page, cluster, seed):
+        self.page, self.cluster, self.random = page, cluster, Random(seed)
+        self.url = cluster.layout.members[0].client_url
+        page.goto(f"{self.url}/#token={cluster.layout.token_file.read_text().strip()}")
+        self.wait_for_members()
+
+    def wait_for_members(self):
+        for name in NAMES:
+            wait_for(self.page, f"#rows [data-member={name}]:not(.gone)")
+
+    def reload(self):
+        self.page.reload()
+        self.wait_for_members()
+
+    def leave_and_go_back(self):
+        self.page.goto(f"{self.url}/version")
+        self.page.go_back()
+        self.wait_for_members()
+
+    def pause(self):
+        self.page.keyboard.press("Space")
+        assert text_of(self.page, "#live") == "paused"
+        for key in self.random.choices(["ArrowLeft", "ArrowRight", "PageUp", "Home"], k=3):
+            self.page.keyboard.press(key)
+
+    def cut(self):
+        self.page.click("[data-link=n2-n3] .target")
+        assert text_of(self.page, "#live") == "live"
+        wait_for(self.page, "#outcome", "is cut")
+        wait_for(self.page, "[data-link=n2-n3].cut")
+
+    def heal(self):
+        self.page.click("#heal")
+        assert text_of(self.page, "#live") == "live"
+        wait_for(self.page, "#outcome", "applied by")
+        wait_for(self.page, "[data-link=n2-n3]:not(.cut)")
+
+    def request(self):
+        self.page.click(self.random.choice(["#put", "#get"]))
+        assert text_of(self.page, "#live") == "live"
+
+
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 4))])
+def test_an_action_ends_a_pause_and_space_begins_one_after_any_click(any_page, cluster, seed):
+    lecturer = Lecturer(any_page, cluster, seed)
+    for arrive in lecturer.random.sample([lecturer.reload, lecturer.leave_and_go_back], 2):
+        for action in (lecturer.cut, lecturer.request, lecturer.heal):
+            lecturer.pause()
+            action()
+        arrive()

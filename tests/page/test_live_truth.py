@@ -50,6 +50,57 @@ def test_a_large_value_is_written_and_a_refused_put_has_failed(tab, page):
     assert [one["outcome"] for one in tab.saved_document()["operations"]] == ["ok", "fail"]
 
 
+def test_enter_writes_or_reads_and_a_long_value_unfolds(tab, page):
+    page.fill("#key", "long")
+    page.fill("#filter", "long")
+    values = ["v" * 70 + ending for ending in ("old", "new")]
+    for value in values:
+        page.fill("#value", value)
+        page.press("#value", "Enter")
+        expect(page.locator("#key-rows")).to_contain_text(value)
+    page.press("#key", "Enter")
+    expect(page.locator("#answer")).to_contain_text("(revision")
+    page.click("#key-rows summary")
+    expect(page.locator("#key-rows")).to_contain_text(values[1], use_inner_text=True)
+    tab.click("history")
+    page.locator("#versions summary").last.click()
+    expect(page.locator("#versions")).to_contain_text(values[0], use_inner_text=True)
+
+
+def test_heal_names_a_paused_member_that_it_has_skipped(tab, page, cluster):
+    cluster.pause("n3")
+    try:
+        expect(page.locator("#stage [data-member=n3] .status")).to_have_text("paused")
+        tab.click("heal")
+        expect(page.locator("#outcome")).to_contain_text("applied by n1, n2 (skipped n3")
+    finally:
+        cluster.resume("n3")
+    tab.leader()
+
+
+def test_a_pause_keeps_its_step_until_there_are_too_many_and_then_says_so(tab, page):
+    page.click("#previous")
+    expect(page.locator("#note")).to_contain_text("Showing the past")
+    time = page.text_content("#where").rpartition(", ")[2]
+    page.evaluate("""() => {
+        const now = performance.now.bind(performance);
+        performance.now = () => now() + 600e3;
+    }""")
+    expect(page.locator("#note")).to_contain_text(re.compile(r"1\dm"))
+    expect(page.locator("#where")).to_contain_text(time)
+    page.evaluate("""() => {
+        const { tick } = Recording.prototype;
+        Recording.prototype.tick = function () {
+            Recording.prototype.tick = tick;
+            tick.call(this);
+            const beat = { t: this.trace.end, lane: 0, text: "receives a heartbeat", weight: 0 };
+            for (let count = 0; count < MAX_STEPS; count++) this.trace.steps.push({ ...beat });
+        };
+    }""")
+    expect(page.locator("#notice")).to_contain_text("was dropped")
+    expect(page.locator("#live")).to_have_text("live")
+
+
 @pytest.mark.parametrize(("field", "button"), [("#delay", "slow"), ("#share", "drop")])
 def test_an_empty_number_is_refused(tab, page, field, button):
     page.fill(field, "")
@@ -106,6 +157,9 @@ def test_a_learner_is_named_and_leaves_the_watch_to_a_voter(tab, page, cluster, 
     monkeypatch.setattr(membership_class, "promote", look_instead_of_promoting)
     cluster.add(free_ports(2))
     cluster.remove("n4")
+    expect(tab.row("n4")).to_have_count(0)
+    page.click("#first")
+    expect(tab.role("n4")).to_have_text("no report yet")  # the table has the members of the displayed step
 
 
 def test_a_member_that_is_added_while_the_pages_own_is_dead_appears(tab, page, cluster):
@@ -166,6 +220,14 @@ def test_the_page_says_why_a_cluster_with_users_refuses_it(browser, tmp_path, re
         expect(page.locator("#opinions")).not_to_have_text("connecting")
         page.click("#put")
         expect(page.locator("#answer")).to_contain_text("not sent")
+        exceptions = []
+        page.on("pageerror", lambda error: exceptions.append(str(error)))
+        for key in ("Space", "+", "0", "Home", "p", "s"):
+            page.keyboard.press(key)
+        for button in ("#save", "#in", "#play"):
+            expect(page.locator(button)).to_be_disabled()
+        expect(page.locator("#live")).to_have_text("live")
+        assert exceptions == []
 
 
 def test_a_member_that_starts_alone_shows_its_role_and_term_but_no_data(browser, tmp_path, request):

@@ -125,7 +125,7 @@ def test_the_editor_plays_a_failing_schedule_accepts_a_repair_and_keeps_it(page)
     expect(page.locator("#repair-editor .cm-line").last).to_contain_text("event.value #")
 
 
-def test_reset_of_a_repair_asks_first(page):
+def test_reset_of_a_repair_asks_first_and_removes_the_verdict_with_its_mark(page):
     open_screen(page, "etcd/2")
     click(page, "Edit the program")
     try_repair(page, "an evening of work")
@@ -134,8 +134,10 @@ def test_reset_of_a_repair_asks_first(page):
     )
     click(page, "Reset")
     expect(page.locator("#repair-editor")).to_contain_text("an evening of work")
+    expect(page.locator("#repair-editor .blamed")).to_have_count(1)
     click(page, "Reset")
     expect(page.locator("#repair-editor")).to_contain_text("async def book")
+    expect(page.locator("#repair-editor .blamed, #repair-verdict p")).to_have_count(0)
 
 
 @pytest.mark.parametrize(

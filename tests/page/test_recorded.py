@@ -77,6 +77,20 @@ def test_one_way_cut_is_drawn_with_its_direction(show, run):
     expect(page.locator(".link.cut")).to_have_count(0)
 
 
+def test_the_table_of_logs_does_not_run_ahead_of_the_ring(show):
+    page = show(render(record_lecture(LECTURES["election"])))
+    page.clock.install()
+    page.clock.pause_at(page.evaluate("Date.now() / 1000") + 60)
+    page.keyboard.press("Space")
+    leaders = set()
+    for _ in range(60):
+        page.clock.run_for(400)
+        in_ring = page.locator("#stage .is-leader").count()
+        assert page.locator("#log .chip.leader").count() == in_ring
+        leaders.add(in_ring)
+    assert leaders == {0, 1}
+
+
 def test_playback_can_be_slowed_paused_and_resumed(show):
     page = show(render(small()))
     page.clock.install()

@@ -11,7 +11,8 @@ from playwright.sync_api import expect
 
 from raftkv.classroom.site.builder import site_server
 from raftkv.classroom.site.chapter import read_chapters
-from tests.page.course import START_MILLISECONDS, click, visit
+from tests.checkout import ROOT
+from tests.page.course import START_MILLISECONDS, click, open_tab, shared_script, visit
 from tests.page.tab import watch_errors
 from tests.release import FIXTURES, RELEASES
 from tests.release.browser import DESCRIBE_RUN, second_layer
@@ -93,6 +94,18 @@ def test_saved_work_opens_with_its_hints_and_its_pass(page, kept):
     assert_has_answers(page, kept["answers"])
     expect(page.locator("#hints")).to_contain_text("Hint 1 of 3")
     expect(page.locator("#exercise option:checked")).to_contain_text("✓")
+
+
+def test_a_new_tab_goes_on_with_the_last_saved_run_of_the_playground(browser, course_url):
+    storage = json.loads((ROOT / "tests/page/saved_runs.json").read_text(encoding="utf-8"))
+    with browser.new_context() as context:
+        page = open_tab(context, f"{course_url}#watch")
+        page.evaluate("(items) => { Object.assign(localStorage, items); }", storage)
+        visit(page, "play")
+        assert shared_script(page) == ["cluster 3", "timeout n1", "stabilize", "propose n1 x=1"]
+        expect(page.locator("#core")).to_have_value("paper")
+        page.click("#forward")
+        expect(page.locator("#move")).to_have_text("4: heal")
 
 
 def test_downloaded_archive_can_be_uploaded(page, kept, version):

@@ -285,6 +285,9 @@ def test_an_upload_need_not_be_utf_8(page, encoding):
     expect(page.locator(".cm-content")).to_contain_text("Zoë's", timeout=START_MILLISECONDS)
     if encoding == "cp1252":
         expect(page.get_by_text("was read as Windows-1252")).to_be_visible()
+        page.locator("#files").set_input_files(upload | {"buffer": data + b"# again"})
+        expect(page.locator(".cm-content")).to_contain_text("again")
+        expect(page.get_by_text("was read as Windows-1252")).to_be_visible()
 
 
 def test_right_answer_is_downloaded_graded_uploaded_and_survives_a_reload(page, tmp_path):

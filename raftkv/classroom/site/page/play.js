@@ -315,6 +315,7 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   }
 
   function showMember(name, anchor) {
+    film.skip(); // a move from the middle of a step would make Python repeat the whole run
     const command = at("command").checkValidity() ? at("command").value : "";
     const exists = () => film.members.some((member) => member.name === name);
     const offers = () =>
