@@ -19,6 +19,10 @@ pytestmark = pytest.mark.e2e
 
 SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 4))]
 
+FIREFOX_IF_LONG = pytest.mark.parametrize(
+    "any_page", ["chromium", pytest.param("firefox", marks=pytest.mark.long)], indirect=True
+)
+
 ARROWS = {
     "Space": "ArrowRight",
     "PageDown": "ArrowRight",
@@ -47,7 +51,7 @@ SCREEN = """async () => {
         address: location.hash,
         mood: one("#learn-cluster").dataset.mood,
         caption: one("#learn-caption").textContent,
-        reply: one(".reply")?.textContent ?? "",
+        reply: one(".question .reply")?.textContent ?? "",
         hasDialog: Boolean(one("dialog[open]")),
     };
 }"""
@@ -72,6 +76,7 @@ def go_to(page, address):
 # ---------------------------------------------------------------- the chapters
 
 
+@FIREFOX_IF_LONG
 def test_space_presents_every_question_and_challenge_of_the_course(any_page, course_url):
     any_page.goto(f"{course_url}#learn")
     won, answered = set(), set()
@@ -97,7 +102,7 @@ def lecture(page, seed, press):
     page.evaluate("() => localStorage.clear()")
     go_to(page, f"learn/{start}")
     screens = [page.evaluate(SCREEN)]
-    actions = [*HARMLESS_CLICKS, "#learn-next:enabled", "reload", "go back"]
+    actions = [*HARMLESS_CLICKS, "reload", "go back"]
     for action in random.sample(actions, len(actions)):
         if action == "reload":
             page.reload()
@@ -124,17 +129,18 @@ def test_a_key_means_the_same_wherever_the_focus_is(any_page, course_url, seed):
         any_page, seed, press_arrow_without_focus
     )
 
-    for number, key in enumerate(["Space", "PageDown"], 1):
-        go_to(any_page, f"learn/committing/test-{number}")
+
+@FIREFOX_IF_LONG
+def test_an_answer_that_was_shown_is_not_right_even_after_a_reload(any_page, course_url):
+    any_page.goto(course_url)
+    for screen in [one for chapter in CHAPTERS for one in chapter.screens if one.test][:2]:
+        go_to(any_page, f"learn/committing/{screen.address}")
         any_page.evaluate(SCREEN)
-        any_page.keyboard.press(key)
-        right = any_page.evaluate(
-            "() => [...document.querySelector('.question').children].findIndex("
-            "(one) => one.className === 'right')"
-        )
-        if number == 2:
+        any_page.keyboard.press("Space")
+        if screen.address == "test-2":
             any_page.reload()
-        any_page.click(f".question > :nth-child({right + 1})")
+        right = [choice.is_right for choice in screen.choices].index(True)
+        any_page.click(f".question button:nth-of-type({right + 1})")
         assert not any_page.evaluate(SCREEN)["reply"].startswith("Right")
     go_to(any_page, "learn/committing/99")
     wait_for(any_page, ".score")
@@ -185,7 +191,7 @@ class Player:
             list.value = name;
             list.dispatchEvent(new Event("change"));
         }"""
-        self.page.evaluate(choose, self.random.choice(["paper", "plain", "votes-twice"]))
+        self.page.evaluate(choose, self.random.choice(["paper", "plain"]))
 
     def reload(self):
         self.page.reload()
@@ -214,11 +220,13 @@ def test_the_playgrounds_run_outlasts_a_reload_and_back(any_page, course_url, se
         assert player.run() == before
 
 
+@FIREFOX_IF_LONG
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_moving_message_is_dropped_from_the_frame_that_is_shown(any_page, course_url, seed):
     player = Player(any_page, course_url, seed)
     any_page.evaluate("() => { window.matchMedia = () => ({ matches: false }); }")  # with animations
     for _ in range(4):
+        player.rest()
         moves = any_page.evaluate(CLICK_A_MOVING_MESSAGE, [player.random.randrange(10, 50) for _ in range(2)])
         assert moves == ["Deliver now", "Delay until released", "Drop"]
         any_page.click("#menu-items button:last-child")

@@ -226,7 +226,12 @@ class Lecturer:
             self.page.keyboard.press(key)
 
     def cut(self):
-        self.page.click("[data-link=n2-n3] .target")
+        # A real click could hit a message that the paused ring draws on the link.
+        self.page.evaluate("""() => {
+            const link = document.querySelector("[data-link=n2-n3]");
+            link.focus();
+            link.dispatchEvent(new MouseEvent("click"));
+        }""")
         assert text_of(self.page, "#live") == "live"
         wait_for(self.page, "#outcome", "is cut")
         wait_for(self.page, "[data-link=n2-n3].cut")
