@@ -24,7 +24,7 @@ function draw(name, attributes, text, title) {
 
 const line = (x1, y1, x2, y2, kind) => draw("line", { x1, y1, x2, y2, class: kind });
 
-const TEXT_FIELDS = "input:not([type=range], [type=checkbox]), textarea, [contenteditable=true]";
+const FIELDS = ":is(input:not([type=range], [type=checkbox]), textarea, [contenteditable=true], select:open)";
 const SPACE_TAKERS =
   ":is(button, [role=button], [type=checkbox], summary, a):not([aria-keyshortcuts~=Space])";
 
@@ -34,10 +34,10 @@ window.addEventListener("keydown", ({ key }) => (isTabbing ||= key === "Tab"), {
 window.addEventListener("pointerdown", () => (isTabbing = false), { capture: true });
 
 // Return whether a key press is meant for the page. It is, wherever a click or a script has left the focus, except in
-// a text field or a dialog. Only a control that the reader has reached with Tab keeps its usual keys.
+// a text field, an open list or a dialog. Only a control that the reader has reached with Tab keeps its usual keys.
 function isShortcut({ key, target, altKey, ctrlKey, metaKey }) {
   if (altKey || ctrlKey || metaKey) return false;
-  if (target.closest(TEXT_FIELDS) || document.querySelector("dialog[open]")) return false;
+  if (target.closest(FIELDS) || document.querySelector("dialog[open]")) return false;
   return !isTabbing || !target.matches(key === " " ? `select, ${SPACE_TAKERS}` : "select");
 }
 

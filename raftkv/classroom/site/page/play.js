@@ -414,9 +414,10 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   }
 
   // Go on with a saved run, or else with the last one. An answer that it runs on may have changed since.
-  async function resume(saved, exercise) {
+  async function resume(saved, exercise, wasRunning) {
     const run = saved ?? (film.frame ? null : copyOfLastRun());
     if (run && run.id !== runId) await restore(run);
+    else isRunning = wasRunning;
     const wanted = exercise ?? exerciseOf(core.number);
     if (wanted && (wanted.number !== core.number || !isSaved(wanted, core))) await replayOn(wanted.number);
     else if (!film.frame) await replayRandom(core);
@@ -431,7 +432,8 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     address = location.hash;
     askedFor = kind === "code" ? exerciseOf(name) : undefined;
     paint();
-    let task = () => resume(saved, saved ? undefined : askedFor);
+    const wasRunning = isRunning;
+    let task = () => resume(saved, saved ? undefined : askedFor, wasRunning);
     if (!saved && kind === "run") task = () => openLink(name, detail, last);
     if (!saved && kind === "scenario" && Object.hasOwn(scenarios, name)) {
       task = () => openScenario(scenarios[name], detail, last);

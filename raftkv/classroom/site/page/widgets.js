@@ -86,7 +86,7 @@ function dropStrayClick(event) {
     return;
   }
   const distance = Math.hypot(event.clientX - firstClick.x, event.clientY - firstClick.y);
-  if (label === undefined || label === firstClick.label || distance >= DOUBLE_CLICK_PIXELS) return;
+  if (label === firstClick.label || distance >= DOUBLE_CLICK_PIXELS) return;
   event.preventDefault();
   event.stopPropagation();
 }
