@@ -194,9 +194,10 @@ def test_a_scenario_takes_its_keys_while_the_focus_is_on_its_list(open_without_p
 
 def test_a_double_click_on_next_does_not_skip_the_challenge_that_follows(open_without_python):
     page = open_without_python("learn/who-may-lead/2")
+    skip = page.locator("#learn-next").bounding_box()
     page.click("#learn-back")
     expect(page.locator("#learn-next")).to_have_text("Next →")
-    page.hover("#learn-next")
+    page.mouse.move(skip["x"] + skip["width"] / 2, skip["y"] + skip["height"] / 2)
     for count in (1, 2):
         page.mouse.down(click_count=count)
         page.mouse.up(click_count=count)
