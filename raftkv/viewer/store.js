@@ -11,7 +11,8 @@ const POLL_MILLISECONDS = 500;
 // Return a key or a value for the page. A long one unfolds.
 function readable(data) {
   const text = decoded(data);
-  return short(text) === text ? text : make("details", "", make("summary", "", short(text)), text);
+  if (short(text) === text) return text;
+  return make("details", "", make("summary", "", make("span", "", short(text))), text);
 }
 
 function changeItem({ type, kv }) {
