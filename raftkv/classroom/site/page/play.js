@@ -1,12 +1,13 @@
 // The playground's controls. The run is its script: every action adds a move to it, and Python runs that.
-// All actions wait in one queue, and each is computed at its turn.
+// All actions wait in one queue, and each is computed at its turn. The run is saved work; see runs.js.
 import { Film, isSameMessage } from "./film.js";
 import { linkTo, scriptIn } from "./link.js";
 import { addMove, contactOf, linkMove, memberMoves, messageMoves } from "./moves.js";
 import { python } from "./python.js";
 import { createQueue } from "./queue.js";
+import { copyOfLastRun, newRunId, saveRun, savedRun } from "./runs.js";
 import { onSaved } from "./storage.js";
-import { button, isShortcut, notify, showMenu } from "./widgets.js";
+import { button, notify, showMenu } from "./widgets.js";
 import { isSaved, isStarted, workOn } from "./work.js";
 
 const MAX_MEMBERS = 9;
@@ -14,6 +15,7 @@ const OWN_CODE = "own"; // in a link, in place of the core, when the run was on 
 const OLD_CODE = "old"; // in the list of cores, while the run is on an answer that has been edited since
 
 export function playView({ cores, exercises, invariants, scenarios }) {
+  let runId;
   let script = [];
   let core = "raftkv"; // as in calls.py: the name of a core, or an answer
   let parts = []; // the core's features
@@ -23,6 +25,8 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   let address; // the page's address while it is that of this run
   let askedFor; // the exercise that the address has asked for, even if its answer is not started
   let waiting = 0; // the tasks in the queue
+  let openings = 0; // how often an address has been opened
+  let menus = 0; // how many have been opened
   const inTurn = createQueue();
 
   const film = new Film(
@@ -33,7 +37,7 @@ export function playView({ cores, exercises, invariants, scenarios }) {
       onLink: (one, other, isCut) => act(() => linkMove(one, other, isCut, film.frame.cut)),
       onMessage: showMessage,
     },
-    writeNews,
+    showFrame,
   );
   film.markOf = (position) => {
     const violation = film.frames[position].violations.findLast((one) => one.lane !== undefined);
@@ -52,7 +56,10 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     if (film.frame && at("notice").dataset.kind === "playground failure") notify("");
     at("play-cluster").setAttribute("aria-busy", ++waiting > 0);
     try {
-      await inTurn(task);
+      await inTurn(() => {
+        film.skip(); // a task begins at a whole frame
+        return task();
+      });
       return true;
     } catch (error) {
       isRunning = false;
@@ -61,6 +68,7 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     } finally {
       at("play-cluster").setAttribute("aria-busy", --waiting > 0);
       paint();
+      if (!isRunning) save();
     }
   }
 
@@ -77,12 +85,21 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     paint();
   }
 
-  // Make the address that of this run, so that a reload returns to it. A random run has none.
+  // Save the run if it has changed. While time passes, only a move of the reader's or leaving the page calls this.
+  const saveIfNew = onlyIfNew(saveRun);
+  function save() {
+    if (!film.frame) return;
+    const run = { id: runId, core, script, position: film.position, isRunning };
+    saveIfNew(JSON.stringify(run), run);
+  }
+
+  // Save the run, and make the address that of this run. A random run has none.
   async function writeAddress(isRandom = address === "#play") {
+    save();
     let wanted = "#play";
     if (core.number !== undefined) wanted = `#play/code/${core.number}`;
     else if (!isRandom) wanted = await linkTo(core, script);
-    if (location.hash === address) history.replaceState(null, "", (address = wanted));
+    if (location.hash === address) history.replaceState({ runId }, "", (address = wanted));
   }
 
   // Make the move that `moveOf` returns at its turn, if any. It replaces whatever came after that moment.
@@ -99,19 +116,20 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   }
 
   async function forward() {
+    const menusBefore = menus;
     let moved;
     await enqueue(async () => {
       if (!film.frame) return;
       const needsMove = film.position === film.lastPosition && !film.frame.stopped;
       if (needsMove) await load(script, core, { advance: true });
-      if (at("menu").open) return;
+      if (menus !== menusBefore) return; // the menu's move is meant for the frame that is shown
       if (film.position === film.lastPosition) {
         isRunning = false;
         return;
       }
-      const known = film.frame.violations.length;
+      const { violations } = film.frames[film.position + 1];
+      if (violations.length > film.frame.violations.length) isRunning = false;
       moved = film.step(Number(at("pace").value));
-      if (film.frame.violations.length > known) isRunning = false;
     });
     await moved;
   }
@@ -119,6 +137,7 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   async function setRunning(wanted) {
     isRunning = wanted;
     paint();
+    save();
     if (isStepping) return;
     isStepping = true;
     while (isRunning && isOpen && film.frame && !at("menu").open) await forward();
@@ -127,21 +146,29 @@ export function playView({ cores, exercises, invariants, scenarios }) {
 
   // Pause, and run a task that begins another run. Resolves to whether it has.
   function begin(task) {
+    save();
     isRunning = false;
     notify("");
     return enqueue(task);
   }
 
-  // Run a script from its start, and show it at `position`. An answer is taken as it is saved now.
-  async function replay(moves, coreName, position = Infinity) {
-    await load(moves, coreNamed(coreName), { restart: true });
+  // Run a script from its start, and show it at `position`. Without an `id`, it is a new run.
+  async function replay(moves, chosen, position = Infinity, id = newRunId()) {
+    await load(moves, chosen, { restart: true });
+    runId = id;
     jump(position);
   }
 
   async function replayRandom(coreName) {
-    await replay([`cluster 5 chance ${Math.floor(Math.random() * 1000)}`, "tick all 8"], coreName);
-    await writeAddress(true);
+    await replay([`cluster 5 chance ${Math.floor(Math.random() * 1000)}`, "tick all 8"], coreNamed(coreName));
     isRunning = true;
+    await writeAddress(true);
+  }
+
+  async function restore(run) {
+    const isOffered = Object.hasOwn(exerciseOf(run.core.number)?.tasks ?? {}, run.core.twist);
+    await replay(run.script, isOffered ? run.core : knownCore(run.core), run.position, run.id);
+    isRunning = run.isRunning;
   }
 
   async function newRun() {
@@ -150,15 +177,19 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   }
 
   // Repeat the run so far on another core.
+  async function replayOn(coreName) {
+    if (!film.frame) return replayRandom(coreName);
+    isRunning = false;
+    await replay(script, coreNamed(coreName), film.position, runId);
+    await writeAddress();
+  }
+
   async function useCore(name) {
-    await begin(async () => {
-      if (!film.frame) return replayRandom(name);
-      await replay(script, name, film.position);
-      await writeAddress();
-    });
+    await begin(() => replayOn(name));
     setRunning(isRunning);
   }
 
+  // An answer is taken as it is saved now.
   function coreNamed(name) {
     const exercise = exerciseOf(name);
     if (!exercise) return knownCore(name);
@@ -167,6 +198,14 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   }
 
   // ---------------------------------------------------------------- drawing
+
+  let shownFrame;
+  function showFrame(position) {
+    if (film.frame === shownFrame) return;
+    shownFrame = film.frame;
+    writeNews(position);
+    paint();
+  }
 
   function writeNews(position) {
     const latest = film.frames.findLast((frame, place) => place <= position && frame.news.length > 0);
@@ -266,23 +305,23 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     return button(`Release ${kind} ${from} \u2192 ${to}`, () => act(moveOf));
   }
 
-  // Return an item for each move that `offers` returns. The run is paused while the menu is open.
-  function menuItems(offers) {
+  // Open a menu with an item for each move that `offers` returns. The run waits at the frame that is shown.
+  function showMoves(anchor, menu, offers) {
     const moveNamed = (label) => offers().find((offer) => offer.label === label)?.move;
-    return offers().map(({ label }) => ({ label, action: () => act(() => moveNamed(label)) }));
+    const items = offers().map(({ label }) => ({ label, action: () => act(() => moveNamed(label)) }));
+    menus++;
+    film.stop();
+    showMenu(anchor, { ...menu, items });
   }
 
   function showMember(name, anchor) {
+    film.skip(); // a move from the middle of a step would make Python repeat the whole run
     const command = at("command").checkValidity() ? at("command").value : "";
     const exists = () => film.members.some((member) => member.name === name);
     const offers = () =>
       exists() ? memberMoves(name, film.members, film.frame.removed, parts, command) : [];
-    showMenu(anchor, {
-      title: name,
-      text: name in film.frame.removed ? "It was removed from the cluster, and cannot rejoin." : "",
-      facts: film.picture.factsOf(name, film.frame),
-      items: menuItems(offers),
-    });
+    const text = name in film.frame.removed ? "It was removed from the cluster, and cannot rejoin." : "";
+    showMoves(anchor, { title: name, text, facts: film.picture.factsOf(name, film.frame) }, offers);
   }
 
   function showMessage({ flight }, anchor) {
@@ -293,7 +332,7 @@ export function playView({ cores, exercises, invariants, scenarios }) {
       return found ? messageMoves(found, soFar()) : [];
     };
     const title = `${flight.kind} from ${flight.from} to ${flight.to}`;
-    showMenu(anchor, { title, facts: Object.entries(flight.fields), items: menuItems(offers) });
+    showMoves(anchor, { title, facts: Object.entries(flight.fields) }, offers);
   }
 
   // ---------------------------------------------------------------- input
@@ -328,7 +367,6 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     "add-member": () => act(() => canAddMember() && addMove(film.members)),
   };
   for (const [id, action] of Object.entries(CLICKS)) at(id).addEventListener("click", action);
-  for (const id of ["back", "forward"]) leaveSpaceToPage(at(id));
   at("moment").addEventListener("input", () => {
     const position = Number(at("moment").value);
     whenPaused(() => jump(position));
@@ -345,19 +383,15 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   at("menu").addEventListener("close", () => {
     if (isOpen) setRunning(isRunning);
   });
-  document.addEventListener("keydown", (event) => {
-    const action = { " ": CLICKS.run, ArrowLeft: CLICKS.back, ArrowRight: CLICKS.forward }[event.key];
-    if (!isOpen || !action || !isShortcut(event)) return;
-    event.preventDefault();
-    action();
-  });
+  const KEYS = { " ": CLICKS.run, ArrowLeft: CLICKS.back, ArrowRight: CLICKS.forward };
+  onShortcut(({ key }) => isOpen && KEYS[key]);
 
   onSaved(paintCores);
 
   // `step` is the step of the scenario's own page, if that showed every message.
   async function openScenario({ script: moves, core: coreName, ends }, chapter, step) {
     const movesSoFar = ends[Number(chapter) - 1] ?? 1;
-    await replay(moves, coreName, movesSoFar - 1);
+    await replay(moves, knownCore(coreName), movesSoFar - 1);
     if (!step || film.frame.step <= Number(step)) return;
     jump(film.frames.findLastIndex((frame) => frame.step <= Number(step)));
     if (film.frame.step < Number(step)) {
@@ -366,11 +400,7 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   }
 
   async function openLink(coreName, packedScript, member) {
-    const moves = await scriptIn(packedScript ?? "").catch((error) =>
-      notify(`The playground cannot start: ${error.message}.`),
-    );
-    if (!moves) return;
-    await replay(moves, knownCore(coreName));
+    await replay(await scriptIn(packedScript ?? ""), knownCore(coreName));
     if (coreName === OWN_CODE) {
       notify(
         "This run was made on its sender's own code, which a link does not hold. Here the same steps run on raftkv's core, so the outcome may differ.",
@@ -383,30 +413,50 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     if (anchor) isRunning = true;
   }
 
+  // Go on with a saved run, or else with the last one. An answer that it runs on may have changed since.
+  async function resume(saved, exercise, wasRunning) {
+    const run = saved ?? (film.frame ? null : copyOfLastRun());
+    if (run && run.id !== runId) await restore(run);
+    else isRunning = wasRunning;
+    const wanted = exercise ?? exerciseOf(core.number);
+    if (wanted && (wanted.number !== core.number || !isSaved(wanted, core))) await replayOn(wanted.number);
+    else if (!film.frame) await replayRandom(core);
+  }
+
   // Routes: nothing, `code/N`, `scenario/NAME/CHAPTER` with an optional step, or `run/CORE/SCRIPT` with an optional
-  // member to select.
+  // member to select. An address that was open before has its own run by now.
   async function open(kind, name, detail, last) {
+    const opening = ++openings;
+    const saved = savedRun(history.state?.runId);
     isOpen = true;
     address = location.hash;
     askedFor = kind === "code" ? exerciseOf(name) : undefined;
     paint();
-    if (kind === "scenario" && Object.hasOwn(scenarios, name)) {
-      await begin(() => openScenario(scenarios[name], detail, last));
-    } else if (kind === "run") {
-      await begin(() => openLink(name, detail, last));
-    } else if (kind === "code" || core.number !== undefined) {
-      await useCore(kind === "code" ? name : core.number); // the answer may have changed
-    } else if (!film.frame) {
-      await begin(() => film.frame || replayRandom(core));
+    const wasRunning = isRunning;
+    let task = () => resume(saved, saved ? undefined : askedFor, wasRunning);
+    if (!saved && kind === "run") task = () => openLink(name, detail, last);
+    if (!saved && kind === "scenario" && Object.hasOwn(scenarios, name)) {
+      task = () => openScenario(scenarios[name], detail, last);
     }
+    const hasBegun = await begin(task);
+    if (hasBegun && opening === openings && location.hash === address) history.replaceState({ runId }, "");
     setRunning(isRunning);
     if (!film.frame) at("invariants").textContent = "No cluster is running. Press New run to start one.";
   }
+
+  // Two entries of the history can have the same address, and then the site's router hears of no change.
+  window.addEventListener("popstate", () => {
+    if (!isOpen || location.hash !== address) return;
+    if (history.state?.runId !== runId) open(...address.split("/").slice(1));
+  });
+  window.addEventListener("pagehide", save);
+  document.addEventListener("visibilitychange", save); // a phone ends a hidden page without an event
 
   return {
     open,
     close() {
       isOpen = false;
+      save();
     },
   };
 }
