@@ -57,11 +57,6 @@ NAMED = {
         [write(2, FAILED), ("cas", "k", 2, 3, True)],
         "process 0: write k 2, called at 0",
     ),
-    "release": (
-        Mutex(),
-        [("acquire", "k", None), ("release", "k", FAILED), ("acquire", "k", None)],
-        "process 1: release k, called at 2",
-    ),
     "put": (
         MvccKv(),
         [("put", "k", "v", FAILED), ("get", "k", (2, ("v", 2, 2, 1)))],
@@ -103,6 +98,11 @@ def test_a_failed_operation_is_not_named_unless_it_alone_explains_the_answer(lin
     models = {"get": KvAppend(), "acquire": Mutex(), "release": Mutex()}
     verdict = check(in_turn(*lines), models.get(lines[-1][0], CasRegister()))
     assert verdict.validity is Validity.INVALID and UNLESS_FAILED not in verdict.reason
+
+
+def test_a_lock_names_no_failure_because_any_would_do():
+    lines = [("acquire", "k", None), *[("release", "k", FAILED)] * 2, ("acquire", "k", None)]
+    assert check(in_turn(*lines), Mutex()).reason.endswith(UNLESS_FAILED)
 
 
 def test_a_counter_names_no_failure_because_any_would_do():

@@ -30,8 +30,8 @@ def failed_writers_clause(history: Sequence[Operation], model: Model, verdict: V
         suspects = _of_string(wrong, writes, model)
     elif type(model) is MvccKv:
         suspects = _of_store(wrong, writes)
-    elif type(model) is Mutex:
-        suspects = _of_lock(wrong, writes, verdict.placed)
+    elif type(model) is Mutex and _of_lock(wrong, writes, verdict.placed):
+        return f", {UNLESS_FAILED}"  # none is named: a lock has no values, so almost any failure would do
     names = [_describe(one) for one in suspects[:MAX_NAMED]]
     if len(suspects) > MAX_NAMED:
         names.append(f"and {len(suspects) - MAX_NAMED:,} more")
@@ -95,7 +95,7 @@ def _of_lock(wrong: Operation, writes: Sequence[Operation], placed: Sequence[Ope
     since = [one for one in _failed(writes) if not placed or one.call > placed[-1].call]
     if wrong.name == "acquire":
         return [one for one in since if one.name == "release"]
-    return [one for one in since if one.name == "acquire" and one.process == wrong.process][-1:]
+    return [one for one in since if one.name == "acquire" and one.process == wrong.process]
 
 
 def _describe(operation: Operation) -> str:
