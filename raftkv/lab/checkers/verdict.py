@@ -95,6 +95,11 @@ class Findings:
         lines += [f"it contradicts: {describe(one)}" for one in evidence]
         self.record(WrongAnswerAnomaly(name, "\n".join(lines), (*evidence, wrong)))
 
+    def blame_either(self, name: str, sentence: str, one: Operation, other: Operation) -> None:
+        """Record two answers that contradict each other, if nothing shows which of them is wrong."""
+        lines = [f"{sentence}, so one of these answers is wrong", describe(one), describe(other)]
+        self.add(name, "\n".join(lines), one, other)
+
     def record(self, anomaly: Anomaly) -> None:
         """Count an anomaly, and keep it if it is the first of its name."""
         self._first.setdefault(anomaly.name, anomaly)

@@ -101,7 +101,7 @@ def _of_key(name: str, output: Any) -> str | None:
 
 
 def _leader(_key: bytes, token: int, mod_revision: int, value: bytes) -> str:
-    return f"token {token} leads with {as_display(value)} since revision {mod_revision}"
+    return f"token {token} leads with value {as_display(value)} since revision {mod_revision}"
 
 
 def _of_store(request: tuple[Any, ...], output: Any) -> str | None:

@@ -16,6 +16,7 @@ from raftkv.lab.checkers import (
     read_elections,
     write_elections,
 )
+from raftkv.lab.checkers.verdict import blamed_by
 from tests.lab.checkers.shorthands import deleted, failed, names, ok, put, unknown
 
 Leader = tuple[bytes, int, int, bytes]
@@ -188,3 +189,9 @@ def test_acknowledged_writes_must_be_in_the_change_log() -> None:
 def test_elections_are_independent() -> None:
     others: list[Any] = [one._replace(input=(one.input[0], b"f", *one.input[2:])) for one in RIGHT[:2]]
     assert broken(read(8, 9, 3, leader(2)), *others) == set()
+
+
+def test_a_campaign_is_not_blamed_for_a_read_that_may_be_stale() -> None:
+    run = ElectionRun([campaign(0.5, 2, 3), read(3, 4, 4, leader(2, 4))], CHANGES)
+    [found] = [one for one in check_elections(run).anomalies if one.name == "two-leaders"]
+    assert blamed_by(found) is None and "one of these answers is wrong" in found.text

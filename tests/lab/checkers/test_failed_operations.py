@@ -1,5 +1,7 @@
 """A result that only a failed operation can explain names that operation."""
 
+import json
+
 import pytest
 
 from raftkv.cli.main import main
@@ -83,6 +85,7 @@ def test_the_failed_operation_is_named(name):
         [("cas", "k", 0, 3, FAILED), write(3), write(0), ("read", "k", 3)],
         [write(2), write(1), write(2, FAILED), ("read", "k", 2)],
         [write(1), ("cas", "k", 1, 2, UNKNOWN), write(2, FAILED), ("read", "k", 2), ("read", "k", 1)],
+        [write(1), ("cas", "k", 9, 2, FAILED), ("read", "k", 2)],
         [write(None, FAILED), write(1), ("read", "k", None)],
         [
             ("append", "k", "a", None),
@@ -148,3 +151,19 @@ def test_the_report_says_how_to_record_a_timeout(tmp_path, capsys, model):
     printed = capsys.readouterr().out
     assert ("process 7" in printed) == (model != "counter")
     assert 'record a timeout as "info"' in printed
+
+
+@pytest.mark.parametrize(("error", "has_note"), [("timeout", True), ("no leader", False)])
+def test_a_write_that_failed_by_a_timeout_gets_the_note_although_its_value_is_not_new(
+    tmp_path, capsys, error, has_note
+):
+    events = []
+    for f, value, end in [("write", 1, "ok"), ("write", 2, "ok"), ("write", 1, "fail"), ("read", 1, "ok")]:
+        event = {"process": 0, "f": f, "value": value}
+        events += [
+            event | {"type": "invoke"},
+            event | {"type": end, "error": error if end == "fail" else None},
+        ]
+    (tmp_path / "h.jsonl").write_text("".join(json.dumps(one) + "\n" for one in events))
+    assert main(["history", "check", "--model", "cas-register", str(tmp_path / "h.jsonl")]) == 1
+    assert ("record a timeout" in capsys.readouterr().out) == has_note

@@ -9,6 +9,7 @@ import pytest
 
 from raftkv.lab.checkers import Change, LeaseRun, Operation, check_leases, read_leases, write_leases
 from raftkv.lab.checkers.history import HistoryError
+from raftkv.lab.checkers.verdict import blamed_by
 from tests.lab.checkers.shorthands import deleted, failed, names, ok, put, unknown
 
 GRANT = ok(0, 0.1, "grant", 7, 5, told=(1, 5))
@@ -235,3 +236,10 @@ def test_the_text_says_what_happened() -> None:
         "it contradicts: process 0: grant lease 7 for 5 s -> TTL 5 s, at revision 1; from 0.000 to 0.100 s",
     ]
     assert anomaly.operations == (GRANT, get(4.8, 4.9, None))
+
+
+@pytest.mark.parametrize(("revision", "is_blamed"), [(1, True), (9, False)])
+def test_a_keepalive_is_not_blamed_for_a_query_that_missed_its_lease(revision, is_blamed) -> None:
+    missed = ok(1, 1.1, "timetolive", 7, told=(revision, 0, 0))
+    [anomaly] = check_leases(LeaseRun([*BEGUN, missed, keepalive(1.2, 1.3)])).anomalies
+    assert blamed_by(anomaly) == (missed if is_blamed else None)

@@ -38,7 +38,7 @@ from raftkv.lab.checkers.etcd.revision_times import Answered, RevisionTimes, rev
 from raftkv.lab.checkers.history import NEVER, Change, Operation, Outcome, returned
 from raftkv.lab.checkers.values import Many, Maybe, Shapes
 from raftkv.lab.checkers.verdict import Findings, Verdict, output_of
-from raftkv.lab.checkers.words import as_display, describe
+from raftkv.lab.checkers.words import as_display
 
 LEADER = (bytes, int, int, bytes)
 
@@ -137,9 +137,8 @@ class _Check:
         """Check that reads at one revision agree, and that no read has an older leader than one before it."""
         for one, other in pairwise(self._reads):
             if revision_of(one.operation) == revision_of(other.operation) and one.token != other.token:
-                answers = f"{describe(one.operation)}\n{describe(other.operation)}"
-                text = f"two reads at one revision found different leaders, so one is wrong\n{answers}"
-                self.findings.add("two-leaders", text, one.operation, other.operation)
+                sentence = "two reads at one revision found different leaders"
+                self.findings.blame_either("two-leaders", sentence, one.operation, other.operation)
         # The reads are in revision order. Compare each with the newest leader among those before it.
         highest_so_far = accumulate(self._reads, _higher)
         for before, next_read in zip(highest_so_far, self._reads[1:], strict=False):
@@ -234,15 +233,18 @@ class _Check:
             return  # ``Values`` reports this as ``lost``
         front = queue.front_from(token)  # the revision from which no older candidate is left
         later = times.not_reached(returned(campaign))
-        returned_too_early = later is not None and later.revision < front
         if candidate.until <= front and candidate.until != NEVER:
             sentence = f"a campaign won, but its key was gone at revision {candidate.until}, before its turn"
             self.findings.blame("ghost", campaign, sentence)
-        elif front == NEVER or returned_too_early:
-            proof = () if later is None else (later.operation,)
-            until = "the end" if front == NEVER else f"revision {front}"
-            sentence = f"a campaign won, but an older candidate's key was there until {until}"
-            self.findings.blame("two-leaders", campaign, sentence, *proof)
+        elif front == NEVER:
+            sentence = "a campaign won, but the change log never deletes an older candidate's key"
+            self.findings.blame("two-leaders", campaign, sentence)
+        elif later is not None and later.revision < front:
+            sentence = (
+                f"by the change log, a campaign cannot have won before revision {front}, "
+                f"but a later answer has revision {later.revision}"
+            )
+            self.findings.blame_either("two-leaders", sentence, campaign, later.operation)
 
 
 def _winner(campaign: Operation) -> Observation:

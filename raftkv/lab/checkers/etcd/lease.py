@@ -325,12 +325,21 @@ class _Check:
         end = seen.end()
         if end is None:
             return
+        newest = max((one for one in seen.alive if returned(one) < end.call), key=revision_of, default=None)
         for one in seen.alive:
-            if one.call > returned(end):
-                # The anomaly is named after the kind of operation that saw the lease.
-                name = {"timetolive": "stale", "get": "undead"}.get(one.name, "revived")
-                sentence = f"a {one.name} found lease {lease}, although that lease had already ended"
+            if one.call <= returned(end):
+                continue
+            # The anomaly is named after the kind of operation that saw the lease.
+            name = {"timetolive": "stale", "get": "undead"}.get(one.name, "revived")
+            if end.name == "revoke" and found(end):
+                sentence = f"a {one.name} found lease {lease}, although that lease had been revoked"
                 self.findings.blame(name, one, sentence, end)
+            elif newest is not None and 0 < revision_of(end) < revision_of(newest):
+                sentence = f"a {end.name} answered at an old revision, and did not find lease {lease}"
+                self.findings.blame(name, end, sentence, newest, one)
+            else:
+                sentence = f"a {end.name} did not find lease {lease}, but a later {one.name} did"
+                self.findings.blame_either(name, sentence, end, one)
 
     def expires(self, lease: int, seen: LeaseOperations) -> None:
         """Find operations that saw a lease after it must have expired.

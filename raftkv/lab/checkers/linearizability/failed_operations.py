@@ -49,12 +49,15 @@ def _of_register(wrong: Operation, writes: Sequence[Operation], initial: Hashabl
     writers: dict[Hashable, list[Operation]] = {}
     for one in writes:
         writers.setdefault(one.input[-1], []).append(one)
+    written = {initial, *writers}
     suspects, needed = [], [wrong.output if wrong.name == "read" else wrong.input[2]]
     while needed:
         value = needed.pop()
         if value == initial:
             return []
         for one in writers.pop(value, ()):
+            if one.name == "cas" and one.outcome is not Outcome.OK and one.input[2] not in written:
+                continue  # its comparison cannot have held
             if one.outcome is Outcome.FAIL:
                 suspects.append(one)
             elif one.name == "cas" and one.outcome is Outcome.UNKNOWN:
