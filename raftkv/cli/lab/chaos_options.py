@@ -9,7 +9,7 @@ from math import inf
 from pathlib import Path
 
 from raftkv.cli.args import parse_seconds
-from raftkv.cli.lab.parser import Default
+from raftkv.cli.lab.parser import Default, DefaultNumber
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos.checks.coverage import MIN_OPS
 from raftkv.lab.chaos.from_options import MAX_NODES, TRANSACTIONAL
@@ -72,8 +72,8 @@ def run_options(arguments: argparse.Namespace, out: Path) -> RunOptions:
         rate=usual_rate if arguments.rate is None else arguments.rate,
         overtime=isinstance(arguments.time, Default),
         nemesis_interval=interval,
-        latency=arguments.latency,
-        latency_dist=arguments.latency_dist,
+        latency=_latency(arguments, as_maelstrom=as_maelstrom),
+        latency_dist=str(arguments.latency_dist),
         availability=arguments.availability,
         key_count=arguments.key_count,
         max_txn_length=arguments.max_txn_length,
@@ -83,6 +83,12 @@ def run_options(arguments: argparse.Namespace, out: Path) -> RunOptions:
     if as_maelstrom and faults != "none" and not interval and (cause := _cause_of_spaced_faults(options)):
         return options._replace(nemesis_interval=MAELSTROM_INTERVAL, interval_cause=f"--bin with {cause}")
     return options
+
+
+def _latency(arguments: argparse.Namespace, *, as_maelstrom: bool) -> float | None:
+    """Return the latency, or None if no flag has set it. ``--bin`` sets Maelstrom's default."""
+    is_unset = isinstance(arguments.latency, DefaultNumber) and isinstance(arguments.latency_dist, Default)
+    return None if is_unset and not as_maelstrom else float(arguments.latency)
 
 
 def _cause_of_spaced_faults(options: RunOptions) -> str:

@@ -25,7 +25,8 @@ class FaultLog:
         self.reached = Counter[str]()  # how often the sequences have reached each state
         self.steps: list[StepRecord] = []
         self.guessed_leaders: list[LeaderChange] = []
-        self.opening_seconds = 0.0  # how long the first sequence took
+        self.opening_seconds = 0.0  # how long the opening sequences took
+        self.skips_elections = False  # whether restarts have replaced their steps, for want of a leader
         self._system = system
 
     async def inject(

@@ -67,6 +67,7 @@ async def execute(
         options.seed,
         options.nemesis_interval,
         sequences=allows_sequences and not obstacle,
+        with_delays=options.latency is None and not options.availability,
     )
     facts: Facts = {"clients": parts.clients.count, "kinds": [[kind.name, kind.group] for kind in kinds]}
     if obstacle:

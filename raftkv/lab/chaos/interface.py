@@ -21,6 +21,9 @@ UNFINISHED = "the run ended first"
 BETWEEN_SIDES = " | "
 """Separates the sides of a cut in a fault's ``detail``, as in ``n1 | n2, n3``. Reports split it there."""
 
+HELD_MESSAGES = "hold-step"
+"""The kind of fault that holds back the messages to a node across its restart."""
+
 LEADERS_DEPOSED, STALE_NODES_RETURNED = "leaders deposed", "stale nodes returned for an election"
 """The states that the sequences count, and that presume an elected leader."""
 
@@ -115,6 +118,8 @@ class System(ABC):
     """The seconds that ``--timeout`` gives the nodes to make progress, or 0 if that flag does not apply."""
     has_no_status = False
     """Whether the nodes cannot be asked for their state, so that only served requests show a recovery."""
+    has_no_roles = False
+    """Whether the user's class has no method ``role``, which suggests that the system has no leader."""
 
     def __init__(self) -> None:
         self.clock = Clock()
@@ -217,6 +222,14 @@ class System(ABC):
 
     def degrade(self, links: Sequence[LinkId], impairment: Impairment) -> Undo:
         """Impair some directions."""
+        raise NotImplementedError
+
+    def hold(self, links: Sequence[LinkId]) -> Undo:
+        """Hold back the traffic of some directions, and deliver it at the end. A cut of TCP does that."""
+        return self.block(links)
+
+    def jitter(self, draw_mean: Callable[[], float]) -> Undo:
+        """Delay each message or segment between nodes at random. Each direction draws its mean in seconds."""
         raise NotImplementedError
 
 

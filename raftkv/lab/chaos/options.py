@@ -30,7 +30,8 @@ class RunOptions(NamedTuple):
     ``system`` may be a user's ``FILE.py:CLASS``, and then ``model`` may be one too. With ``node``, ``system``
     is ignored. Times are in seconds, except ``latency``, which is in milliseconds. ``overtime`` is no flag:
     it means that ``--time`` was not given, so that the run may go on to cover every kind of fault. Nor is
-    ``interval_cause``, which names the options that imply a ``nemesis_interval`` that was not given.
+    ``interval_cause``, which names the options that imply a ``nemesis_interval`` that was not given. Without
+    a ``latency``, busy spells may delay messages.
     """
 
     system: str
@@ -54,7 +55,7 @@ class RunOptions(NamedTuple):
     consistency: str = ""
     rate: float = inf
     nemesis_interval: float = 0.0
-    latency: float = 0.0
+    latency: float | None = None
     latency_dist: str = "constant"
     availability: float = 0.0
     key_count: int = 0
@@ -72,6 +73,11 @@ class RunOptions(NamedTuple):
             if value not in (default, []):  # an empty list means the same as the default ()
                 flags[f"--{name.replace('_', '-')}"] = value
         return flags
+
+    @property
+    def has_fixed_pace(self) -> bool:
+        """Whether the user has set a rate, or demands an availability that an overload would spoil."""
+        return self.rate < inf or self.availability > 0
 
     def command(self) -> list[str]:
         """Return the command that repeats the run, without ``--out``.

@@ -154,6 +154,7 @@ class Facts(TypedDict, total=False):
     messages: dict[str, float]  # counts of the messages of --node
     unused_addresses: list[str]  # the proxies of a user's system that had no traffic
     has_incomplete_change_log: bool
+    skips_elections: bool  # the nodes needed no leader, so restarts replaced the steps that aim at one
     had_wider_cuts: bool  # they also held connections of unknown origin, which may have been within a side
     anomaly_types: list[str]  # of transactions
     undecided: list[str]  # isolation levels

@@ -189,9 +189,12 @@ class Run:
                 await _first_of(self._all_phases(nemesis, overtime=overtime), self._until_violation())
             finally:
                 nemesis.log.close()
-                has_no_leader = self._system.peer_messages() == 0
+                is_silent = self._system.peer_messages() == 0
+                has_no_leader = is_silent or nemesis.log.skips_elections
                 record.facts["reached"] = {} if has_no_leader else dict(nemesis.log.reached)
-                record.facts["steps"] = [] if has_no_leader else nemesis.log.steps
+                record.facts["steps"] = [] if is_silent else nemesis.log.steps
+                if nemesis.log.skips_elections:
+                    record.facts["skips_elections"] = True
                 record.facts["leaders"] = [] if has_no_leader else nemesis.log.guessed_leaders
                 if 0 < clock() < record.facts["time"]:
                     record.facts["stopped"] = clock()

@@ -26,6 +26,12 @@ The rest are a cas from the value that was last seen.
 APPEND_READ_SHARE = 0.45
 """The share of reads among the steps of a transaction on lists."""
 
+SAME_KEY_SHARE = 0.5
+"""The share of a busy spell's choices that repeat the last key, so that requests race despite many keys.
+
+Few keys would cause races too, but the check of a key takes exponentially long in its concurrent requests.
+"""
+
 FIRST_READ_SHARE, FURTHER_READ_SHARE = 0.85, 0.3
 """The same for registers: while the transaction has no key that it has only read, and once it has one."""
 
@@ -36,7 +42,7 @@ class Mix(NamedTuple):
     ``keys`` are in use at a time, and each is replaced after ``max_writes_per_key``, which keeps the check
     fast. One register gets the ``repeated`` values, which programs get wrong. The others get new values,
     which reveal more of the order of writes. With a ``prefix``, keys are strings such as k7, and otherwise
-    numbers.
+    numbers. A busy spell has ``extra_keys`` more.
     """
 
     keys: int = 3
@@ -44,16 +50,19 @@ class Mix(NamedTuple):
     max_writes_per_key: int = 50
     repeated: tuple[int, ...] = ()
     prefix: str = ""
+    extra_keys: int = 0
 
 
 class Source:
     """Supplies keys and values. ``seen`` has each register's last known value, and each client's locks."""
 
-    def __init__(self, random: Random, mix: Mix) -> None:
+    def __init__(self, random: Random, mix: Mix, is_busy: Callable[[], bool] = lambda: False) -> None:
         self.random = random
         self.mix = mix
         self.seen: dict[Any, Any] = {}  # each register's last known value, and each client's locks
         self.has_read_null = False  # in a transaction
+        self._is_busy = is_busy
+        self._last_place = 0  # in ``_keys``, of the last key that a busy spell chose
         self._has_zero: set[Key] = set()
         self._keys = [self._name(number) for number in range(mix.keys)]  # the keys in use
         self._names = map(self._name, count(mix.keys))  # fresh keys, to replace those
@@ -62,7 +71,14 @@ class Source:
 
     def key(self) -> Key:
         """Choose one of the current keys."""
-        return self.random.choice(self._keys)
+        mix = self.mix
+        if not (mix.extra_keys and self._is_busy()):
+            return self.random.choice(self._keys[: mix.keys])
+        while len(self._keys) < mix.keys + mix.extra_keys:
+            self._keys.append(self.fresh_key())
+        if self.random.random() >= SAME_KEY_SHARE:
+            self._last_place = self.random.randrange(len(self._keys))
+        return self._keys[self._last_place]
 
     def fresh_key(self) -> Key:
         """Return a key that ``key`` never chooses."""

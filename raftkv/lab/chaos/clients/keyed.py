@@ -40,6 +40,9 @@ from raftkv.lab.workloads.timing import times_of, with_times
 CLIENTS_PER_NODE, MIN_CLIENTS = 2, 6
 """The default number of clients. Half of them write, and most anomalies need several writers."""
 
+EXTRA_KEYS = 17
+"""Keys that a busy spell adds. With many keys, a lost write is less often overwritten before it is read."""
+
 READ_SHARE = 0.25
 """The share of reads among the operations of a client that also writes."""
 
@@ -72,25 +75,32 @@ class Plan(NamedTuple):
     availability: float = 0.0
     consistency: str = ""
     model: Model | None = None
+    extra_clients: int = 0
 
     @staticmethod
-    def of(options: RunOptions, generator: Generator, usual: Mix) -> Plan:
-        """Return the plan for a run's options, which override the ``usual`` mix."""
+    def of(options: RunOptions, generator: Generator, usual: Mix, busy_clients: int) -> Plan:
+        """Return the plan for a run's options, which override the ``usual`` mix, also in busy spells."""
+        clients = options.clients or max(MIN_CLIENTS, CLIENTS_PER_NODE * options.nodes)
+        has_fixed_clients = options.clients or options.has_fixed_pace
+        # A user who has raised --max-writes-per-key may have no further keys.
+        has_fixed_keys = options.key_count or options.max_writes_per_key > usual.max_writes_per_key
         mix = usual._replace(
             keys=options.key_count or usual.keys,
             max_txn_length=options.max_txn_length or usual.max_txn_length,
             max_writes_per_key=options.max_writes_per_key or usual.max_writes_per_key,
+            extra_keys=0 if has_fixed_keys or options.has_fixed_pace else EXTRA_KEYS,
         )
         return Plan(
             workload=options.workload,
             generator=generator,
             seed=options.seed,
-            clients=options.clients or max(MIN_CLIENTS, CLIENTS_PER_NODE * options.nodes),
+            clients=clients,
             mix=mix,
             seconds=options.seconds,
             rate=options.rate,
             availability=options.availability,
             consistency=options.consistency,
+            extra_clients=0 if has_fixed_clients else max(busy_clients - clients, clients),
         )
 
 
@@ -115,7 +125,7 @@ class KeyedClients[C: Call](ABC):
         self._indexed = 0
         self._unchecked: set[Key] = set()  # the keys with a new reply, for ``check_for_violation``
         self._random = Random(f"{plan.seed}:clients")  # noqa: S311
-        self._source = Source(self._random, plan.mix)
+        self._source = Source(self._random, plan.mix, lambda: self.traffic.is_busy)
         self._generations = Counter[int]()  # for each client, its indeterminate operations so far
         self._report: Report | None = None
 
@@ -128,7 +138,7 @@ class KeyedClients[C: Call](ABC):
         return
 
     async def work(self, keep_going: Callable[[], bool]) -> None:
-        await self._work(self.count, self.system.nodes, keep_going, self._operate)
+        await self._work(self.count, self.system.nodes, keep_going, self._operate, self.plan.extra_clients)
 
     def check_for_violation(self) -> bool:
         """Check the registers that have new replies. Other histories are too costly to check so often."""
@@ -206,11 +216,13 @@ class KeyedClients[C: Call](ABC):
         nodes: Sequence[str],
         keep_going: Callable[[], bool],
         operate: Callable[[int, str], Awaitable[Outcome | None]],
+        extra_workers: int = 0,
     ) -> None:
         """Run clients, which are dealt out to the nodes. ``operate`` gets a client's number and node."""
+        run_client = partial(self.traffic.run_client, self._random, keep_going)
         await together(
-            self.traffic.run_client(self._random, keep_going, partial(operate, worker, node), self._pause)
-            for worker, node in zip(range(1, workers + 1), cycle(nodes))
+            run_client(partial(operate, worker, node), self._pause, is_extra=worker > workers)
+            for worker, node in zip(range(1, workers + extra_workers + 1), cycle(nodes))
         )
 
     async def _operate(self, worker: int, node: str) -> Outcome | None:
@@ -259,12 +271,15 @@ class KeyedClients[C: Call](ABC):
         """Return whether a client leaves out the writes of its usual work.
 
         Every second client of a node does, so that reads go on while writes hang. All do while a node is
-        disabled, if more indeterminate writes would make the run inconclusive.
+        disabled, if more indeterminate writes would make the run inconclusive. The extra clients of a busy
+        spell do so in just that case, with or without a fault.
         """
         system = self.system
+        is_sparing = self.traffic.indeterminate_budget < 0 and not self.plan.availability
+        if worker > self.count:
+            return is_sparing
         if (worker - 1) // len(system.nodes) % 2 == 1:
             return True
-        is_sparing = self.traffic.indeterminate_budget < 0 and not self.plan.availability
         return is_sparing and bool(system.claims or system.cut_off)
 
     async def _write_once(self, worker: int, node: str) -> Outcome | None:

@@ -25,6 +25,9 @@ IDLE_SECONDS = 0.7
 WAIT_SECONDS, DIRECTED_WAIT_SECONDS = 0.02, 0.3
 """Seconds for which a client waits if it may send nothing. The nemesis wakes it when it has new work."""
 
+CALM_WAIT_SECONDS = 0.1
+"""Seconds between two looks of an extra client for a busy spell."""
+
 MAX_THINK_SECONDS = 0.004
 """Longest pause in seconds between two operations. Without a pause the clients would use all CPUs."""
 
@@ -81,6 +84,7 @@ class Traffic:
 
     def __init__(self, clock: Callable[[], float], seconds: float = 0.0, rate: float = inf) -> None:
         self.rate = rate
+        self.is_busy = False  # whether the extra clients and keys of a busy spell are in use
         self.probes = [READ]  # the kinds of request that can test an idle leader for stale state
         self.probe = READ  # the one that is in use
         self.burst = 1  # the requests of ``Work.WRITE`` that it takes until one probably writes
@@ -152,14 +156,19 @@ class Traffic:
         keep_going: Callable[[], bool],
         operate: Callable[[], Awaitable[Outcome | None]],
         pause: Callable[[Random, int], float] = think_and_back_off,
+        *,
+        is_extra: bool = False,
     ) -> None:
         """Run one client: wait for its turn, let it operate, and pause.
 
         ``operate`` calls ``note_request`` before it first waits, or else returns None. ``pause`` gets the
-        number of consecutive failures.
+        number of consecutive failures. A client that ``is_extra`` works only in busy spells.
         """
         failures = 0
         while await self._turn(keep_going):
+            if is_extra and (not self.is_busy or self.is_probing):
+                await self._rest(CALM_WAIT_SECONDS)
+                continue
             outcome = await operate()
             if outcome is None:
                 await self._rest(DIRECTED_WAIT_SECONDS if self.is_directed else WAIT_SECONDS)

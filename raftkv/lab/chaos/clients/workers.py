@@ -87,7 +87,7 @@ class Workers:
 
     ``operations`` records what they did, ``anomalies`` the responses that did not match their requests, and
     ``unserved`` the final operations that never succeeded. ``change_log`` returns the reference for the
-    checks.
+    checks. Busy spells have ``extra`` clients beyond ``count``.
     """
 
     def __init__(
@@ -99,6 +99,7 @@ class Workers:
         *,
         count: int,
         seed: int,
+        extra: int = 0,
     ) -> None:
         self.operations: list[ClientOperation] = []
         self.anomalies: list[str] = []  # responses that did not match their requests
@@ -114,6 +115,7 @@ class Workers:
         self.has_reads = any(workload.draw_read(Random(0), number) for number in range(count))  # noqa: S311
         self.count = count
         self.clock = system.clock
+        self._extra = extra
         self._seed = seed
         self._pool: list[_Worker] = []
 
@@ -132,7 +134,8 @@ class Workers:
             raise ChaosError(f"{problem}: {wrong}") from wrong
 
     async def work(self, keep_going: Callable[[], bool]) -> None:
-        self._pool = [_Worker(self, self.workload.client(number), number) for number in range(self.count)]
+        numbers = range(self.count + self._extra)
+        self._pool = [_Worker(self, self.workload.client(number), number) for number in numbers]
         await together(one.work(Random(f"{self._seed}/{one.number}"), keep_going) for one in self._pool)  # noqa: S311
 
     async def finish(self) -> None:
@@ -189,7 +192,8 @@ class _Worker:
     async def work(self, random: Random, keep_going: Callable[[], bool]) -> None:
         async with _Connection(self._workers, self._timeout) as connection:
             operate = partial(self._operate, random, connection)
-            await self._workers.traffic.run_client(random, keep_going, operate)
+            is_extra = self.number >= self._workers.count
+            await self._workers.traffic.run_client(random, keep_going, operate, is_extra=is_extra)
 
     async def _operate(self, random: Random, connection: _Connection) -> Outcome | None:
         """Run one random operation at this client's node. Return its outcome, or None if it sent nothing."""

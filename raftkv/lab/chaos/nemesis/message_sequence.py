@@ -250,9 +250,9 @@ class MessageSequence(FaultSequence):
     async def _await_campaign(self, node: str) -> None:
         await self._on(self._campaign([node]))
 
-    async def _restart(self, nodes: Sequence[str]) -> None:
+    async def _restart(self, nodes: Sequence[str], while_down: Callable[[], None] = lambda: None) -> None:
         self._old.clear()  # a restarted node may use its msg_ids again
-        await super()._restart(nodes)
+        await super()._restart(nodes, while_down)
 
     def _separate(self, *sides: Sequence[str]) -> None:
         """Cut each of the sides off from all other nodes."""

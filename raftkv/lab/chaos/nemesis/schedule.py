@@ -3,6 +3,9 @@
 A run opens with a sequence of faults that follow events (``sequence.py``). After that, sequences alternate
 with rounds of the kinds that disable nodes, while the other kinds have rounds of their own. A round runs each
 kind once, in random order and in concurrent lanes (``Lane``), and divides its time among them.
+
+A system that elects no leader gets sequences of restarts instead (``restart_sequence.py``). Outside the
+sequences, the load varies (``load.py``).
 """
 
 import asyncio
@@ -15,7 +18,9 @@ from raftkv.lab.chaos.clients.traffic import IDLE_SECONDS, Traffic, Work, togeth
 from raftkv.lab.chaos.fault_log import FaultLog
 from raftkv.lab.chaos.interface import Capability, System
 from raftkv.lab.chaos.nemesis.catalogue import ELECTION_SECONDS, Kind, Lane
+from raftkv.lab.chaos.nemesis.load import Load
 from raftkv.lab.chaos.nemesis.message_sequence import MessageSequence
+from raftkv.lab.chaos.nemesis.restart_sequence import RestartSequence
 from raftkv.lab.chaos.nemesis.sequence import FaultSequence
 
 MIN_FAULT_SECONDS, MAX_FAULT_SECONDS, MAX_OUTAGE_SECONDS = 0.8, 6.0, 1.5
@@ -23,6 +28,9 @@ MIN_FAULT_SECONDS, MAX_FAULT_SECONDS, MAX_OUTAGE_SECONDS = 0.8, 6.0, 1.5
 
 SEQUENCE_GRACE = 1.8
 """A sequence's last step is broken off after this multiple of the sequence's time."""
+
+HEALTHY_SHARE = 0.05
+"""The share of a minute, or of a shorter run, in which a system with a leader is busy and has all nodes."""
 
 ACTIVE_SHARE = 0.6
 """Fraction of its time slot for which a fault is active. The rest is for setup, recovery and a pause."""
@@ -54,7 +62,8 @@ class FaultSchedule:
     """The faults of one run, which go into ``log``.
 
     With an ``interval``, faults come one at a time, and they and the pauses between them last that many
-    seconds on average. Without ``sequences``, there are only rounds.
+    seconds on average. Without ``sequences``, there are only rounds. ``with_delays`` lets busy spells delay
+    messages, if ``kinds`` has faults of links.
     """
 
     def __init__(
@@ -66,6 +75,7 @@ class FaultSchedule:
         interval: float = 0.0,
         *,
         sequences: bool = False,
+        with_delays: bool = False,
     ) -> None:
         # Faults that disable nodes share one lane if only the clients' progress shows a recovery, or if there
         # are fewer than three nodes, so that each such fault is an outage.
@@ -84,10 +94,17 @@ class FaultSchedule:
         self._end = 0.0  # no fault may last beyond this time
         self._restart_seconds = 0.0  # how long the last restart took
         self._reservations: dict[Kind, int] = {}  # kinds that need all nodes, each with its starts so far
+        groups = {kind.group for kind in kinds}
+        load_random = Random(f"{seed}:load")  # noqa: S311
+        self._load = Load(
+            system, traffic, self.log, load_random, with_delays=with_delays and "links" in groups
+        )
         self._sequence: FaultSequence | None = None
+        self._restarts: RestartSequence | None = None
         if sequences:
-            groups = {kind.group for kind in kinds}
             self._sequence = _sequence_class(system)(system, traffic, self.log, groups, self._random)
+        if sequences and "kill" in groups:
+            self._restarts = RestartSequence(system, traffic, self.log, groups, self._random, load=self._load)
 
     def missed(self, since: float = -inf) -> list[Kind]:
         """Return the kinds that have had no effect, or none ``since`` a time."""
@@ -99,14 +116,15 @@ class FaultSchedule:
         self._end = self._clock() + seconds - min(POLL_SECONDS, seconds / 10)  # timers fire a little late
         self._restart_seconds = min(1.0, seconds / 10)  # a guess, until one is measured
         if self._interval:
-            await self._run_spaced()
+            await together([self._run_spaced(), self._load.vary(self._end)])
             return
-        sequence_seconds = min(seconds, FULL_RUN_SECONDS) * (self._sequence.share if self._sequence else 0)
         for kind in self.kinds:
             if kind.group == "transfer":  # it needs a healthy cluster, which later faults rarely leave
                 await self._inject(kind, MIN_FAULT_SECONDS)
-        self.log.opening_seconds = await self._run_sequence(sequence_seconds)
-        await together([self._disable_nodes(sequence_seconds), self._disturb()])
+        begun = self._clock()
+        sequences = await self._open(seconds)
+        self.log.opening_seconds = self._clock() - begun if self._sequence else 0.0
+        await together([self._disable_nodes(sequences, seconds), self._disturb(), self._load.vary(self._end)])
 
     async def run_kinds(
         self, names: Collection[str], end: float, keep_going: Callable[[], bool] = lambda: True
@@ -130,27 +148,39 @@ class FaultSchedule:
             has_run = await self._run_fault(kind, random.uniform(0.7, 1.65) * self._interval)
             pause = random.uniform(0.25, 1.25) * self._interval if has_run else POLL_SECONDS
 
-    async def _run_sequence(self, seconds: float) -> float:
-        """Run a sequence, if the run has them, and return how long it took."""
-        if self._sequence is None:
-            return 0.0
-        begun = self._clock()
-        await self._sequence.run(begun + seconds, min(self._end, begun + SEQUENCE_GRACE * seconds))
-        return self._clock() - begun
+    async def _open(self, run_seconds: float) -> list[FaultSequence]:
+        """Run the opening sequences, and return those that suit the system, to judge by the first one."""
+        sequence, restarts = self._sequence, self._restarts
+        if sequence is None:
+            return []
+        await self._run_sequence(sequence, run_seconds)
+        elects = sequence.has_deposed_a_leader and not sequence.needs_no_leader
+        if restarts is None or (elects and not self._system.has_no_roles):
+            if self._load.with_delays:  # races need a system that serves, which the rounds rarely leave
+                self._load.begin_spell(is_busy=True)
+                await self._sleep(min(run_seconds, FULL_RUN_SECONDS) * HEALTHY_SHARE)
+            return [sequence] if sequence.has_deposed_a_leader else []
+        self.log.skips_elections = sequence.needs_no_leader
+        await self._run_sequence(restarts, run_seconds)
+        return [sequence, restarts] if elects else [restarts]
 
-    async def _disable_nodes(self, sequence_seconds: float) -> None:
-        """Alternate between rounds and sequences. A system that elects no other leader gets only rounds."""
-        elects = self._sequence is not None and self._sequence.has_deposed_a_leader
+    async def _run_sequence(self, sequence: FaultSequence, run_seconds: float) -> None:
+        begun, seconds = self._clock(), min(run_seconds, FULL_RUN_SECONDS) * sequence.share
+        with self._load.reserved():
+            await sequence.run(begun + seconds, min(self._end, begun + SEQUENCE_GRACE * seconds))
+
+    async def _disable_nodes(self, sequences: Sequence[FaultSequence], run_seconds: float) -> None:
+        """Alternate between rounds and the sequences, if there are any."""
         # Faults that take turns would fill the minute, so they are kept short in favour of the sequences.
-        longest = MIN_FAULT_SECONDS if elects and self._takes_turns else MAX_FAULT_SECONDS
+        longest = MIN_FAULT_SECONDS if sequences and self._takes_turns else MAX_FAULT_SECONDS
         while any(kind.impairs for kind in self.kinds) and self._clock() < self._end:
-            kinds = self.missed(since=self._clock() - FULL_RUN_SECONDS) if elects else self.kinds
+            kinds = self.missed(since=self._clock() - FULL_RUN_SECONDS) if sequences else self.kinds
             await self._run_round([kind for kind in kinds if kind.impairs], longest)
             await self._run_round([kind for kind in self.missed() if kind.impairs], MIN_FAULT_SECONDS)
-            if elects:
-                if kinds:
-                    await self._cover_last_fault()
-                await self._run_sequence(sequence_seconds)
+            if sequences and kinds:
+                await self._cover_last_fault()
+            for sequence in sequences:
+                await self._run_sequence(sequence, run_seconds)
 
     async def _cover_last_fault(self) -> None:
         """Wait for the operations that cover a fault. A sequence with slow elections would allow too few."""

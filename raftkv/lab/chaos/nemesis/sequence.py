@@ -40,6 +40,11 @@ READ_BACKS = 6
 LONG_TAIL = 5
 """Writes that make a deposed leader's log longer than that of a successor who gets only one."""
 
+PROMPT_POLLS, PROMPT_FAILOVERS, PROMPT_SHARE = 2, 6, 0.8
+"""A system has no leader if the others served within two polls after six cuts of a supposed leader, and
+after this share of all such cuts. An election takes longer, and the rest allows for a busy machine.
+"""
+
 
 class Stalled(Exception):
     """The event that a step waits for has not come in time. The text names that event."""
@@ -59,6 +64,7 @@ class FaultSequence:
         self, system: System, traffic: Traffic, log: FaultLog, groups: Collection[str], random: Random
     ) -> None:
         self.has_deposed_a_leader = False
+        self._failovers = self._prompt_failovers = 0
         self._system = system
         self._traffic = traffic
         self._log = log
@@ -71,11 +77,16 @@ class FaultSequence:
         self._end_cut: Callable[[], None] = lambda: None
         self._deadline = 0.0
 
+    @property
+    def needs_no_leader(self) -> bool:
+        """Whether the system has gone on without an election, whichever node was cut off."""
+        return self._prompt_failovers >= max(PROMPT_FAILOVERS, PROMPT_SHARE * self._failovers)
+
     async def run(self, until: float, deadline: float) -> None:
         """Begin steps ``until`` a time, break off the last one at ``deadline``, and heal the network."""
         self._deadline, self._leader = deadline, ""
         self._log.reached.setdefault(LEADERS_DEPOSED, 0)
-        while self._clock() < min(until, deadline):
+        while self._clock() < min(until, deadline) and not (self.needs_no_leader and "kill" in self._groups):
             try:
                 if not self._leader:
                     await self._reunite()
@@ -268,12 +279,18 @@ class FaultSequence:
         traffic.forget_read_backs()
         traffic.direct(dict.fromkeys(majority, Work.READ) | dict(other_work))
         give_up = self._clock() + RECOVERY_SECONDS + self._system.election_seconds
+        polls = 0
         while self._clock() < give_up:
             if any(traffic.served[node] for node in majority):
                 with suppress(NotApplicable):
                     busiest_first = sorted(majority, key=lambda node: -traffic.served[node])
-                    self._note_leader(await self._system.leader_among(busiest_first))
+                    leader = await self._system.leader_among(busiest_first)
+                    if self._leader in self._minority:
+                        self._failovers += 1
+                        self._prompt_failovers += polls <= PROMPT_POLLS
+                    self._note_leader(leader)
                     return
+            polls += 1
             await self._sleep(STATUS_POLL_SECONDS)
         raise Stalled("an answer from a new leader")
 
@@ -343,11 +360,15 @@ class FaultSequence:
             self._end_cut = lambda: self._log.end(entry, undo)
         end_previous()
 
-    async def _restart(self, nodes: Sequence[str]) -> None:
+    async def _restart(self, nodes: Sequence[str], while_down: Callable[[], None] = lambda: None) -> None:
+        async def hold(_: Sequence[str]) -> None:
+            while_down()
+            await asyncio.sleep(0)
+
         if self._clock() + ELECTION_SECONDS > self._deadline:
             return  # they might not be back in time
         kill = Kill(targets.named(*nodes))
-        if await self._log.inject("kill-step", "kill", kill, self._random, lambda _: asyncio.sleep(0)):
+        if await self._log.inject("kill-step", "kill", kill, self._random, hold):
             self._log.reached["voters restarted"] += len(nodes)
 
     # ---------------------------------------------------------------- waiting

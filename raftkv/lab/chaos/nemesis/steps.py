@@ -22,6 +22,10 @@ class Purpose(Enum):
     FIGURE_8 = "Figure 8", "when a leader may commit an entry of an earlier term (§5.4.2)"
     RIVALS = "rival candidates", "that a node votes once in a term (§5.2)"
     RIVALS_AND_RESTART = "restart between two candidates", "that a vote is saved before the reply (Figure 2)"
+    CHANGE_SIDES = "restart between two majorities", "that a node remembers what it has acknowledged"
+    LATE_ANSWERS = "restart with late answers", "that a restarted node keeps what its answers promised"
+    LATE_MESSAGES = "restart with late messages", "that older messages do not mislead a restarted node"
+    RESTART_ALL = "restart of all nodes", "that a write is saved before it is acknowledged"
 
     def __init__(self, title: str, tests: str) -> None:
         self.title, self.tests = title, tests

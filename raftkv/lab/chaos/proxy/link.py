@@ -37,13 +37,15 @@ class Impairment:
 class Counters:
     """A link's totals: bytes passed, held and delayed; chunks retransmitted; connections hung and reset.
 
-    ``sent`` counts the chunks that arrived from the source without delay.
+    ``sent`` counts the chunks that arrived from the source without delay, and ``jittered`` those that got the
+    delay of a busy spell.
     """
 
     sent: int = 0
     passed: int = 0
     held: int = 0
     delayed: int = 0
+    jittered: int = 0
     stalls: int = 0
     hung: int = 0
     resets: int = 0
@@ -61,6 +63,7 @@ class Link:
     _impairments: list[Impairment] = field(default_factory=list)
     _listeners: dict[int, Callable[[], None]] = field(default_factory=dict)
     _free_at: float = 0.0
+    _mean_jitter: float = 0.0
 
     @property
     def is_held(self) -> bool:
@@ -69,8 +72,8 @@ class Link:
 
     @property
     def is_clear(self) -> bool:
-        """Whether the link has no hold and no impairment."""
-        return not self._holds and not self._impairments
+        """Whether the link has no hold, no impairment and no jitter."""
+        return not self._holds and not self._impairments and not self._mean_jitter
 
     def hold(self, by: object) -> None:
         """Block all traffic until ``release`` is called with the same object. Holds stack."""
@@ -89,6 +92,11 @@ class Link:
     def remove(self, impairment: Impairment) -> None:
         """Remove an impairment, if the link has it."""
         self._impairments = [other for other in self._impairments if other is not impairment]
+        self._notify()
+
+    def set_jitter(self, mean: float) -> None:
+        """Give each chunk an exponentially distributed delay with this mean in seconds, or none with 0."""
+        self._mean_jitter = mean
         self._notify()
 
     def subscribe(self, key: int, listener: Callable[[], None]) -> None:
@@ -119,6 +127,9 @@ class Link:
             self.counters.held += size
         elif due > now:
             self.counters.delayed += size
+        if self._mean_jitter:
+            self.counters.jittered += 1
+            due += self.random.expovariate(1 / self._mean_jitter)
         return due
 
     def _notify(self) -> None:

@@ -38,6 +38,7 @@ class Network:
         self._links: dict[LinkId, Link] = {}
         self._proxies: dict[str, list[Proxy]] = {}  # by node
         self._names: dict[int, str] = {}  # node names by member id
+        self._draw_jitter: Callable[[], float] = lambda: 0.0
 
     def add_clients_proxy(self, node: str, at: int, host: str, port: int) -> None:
         """Start a proxy on port ``at`` for a node's client traffic."""
@@ -101,6 +102,8 @@ class Network:
         link_id = (source, target)
         if link_id not in self._links:
             self._links[link_id] = Link(source, target, self._random)
+            if CLIENTS not in link_id:
+                self._links[link_id].set_jitter(self._draw_jitter())
         return self._links[link_id]
 
     def holds(self, source: str, target: str) -> bool:
@@ -149,6 +152,14 @@ class Network:
         """Remove an impairment."""
         for link in hold.links:
             link.remove(impairment)
+
+    def set_jitter(self, draw_mean: Callable[[], float]) -> Counters:
+        """Draw the mean jitter of each link between nodes, also of later ones. Return their counters."""
+        self._draw_jitter = draw_mean
+        links = [link for link_id, link in self._links.items() if CLIENTS not in link_id]
+        for link in links:
+            link.set_jitter(draw_mean())
+        return total(links)
 
     def _with_unidentified(self, link_ids: Iterable[LinkId]) -> list[Link]:
         """Return the links for these (source, target) pairs, and the ``UNKNOWN`` links that they imply.

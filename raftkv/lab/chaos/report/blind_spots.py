@@ -114,6 +114,9 @@ def _served(record: Record, cut: FaultRecord) -> list[bool]:
 
 def _missed_steps(record: Record) -> Iterator[str]:
     """Yield a line on the steps that waited in vain for an event, and were never completed."""
+    if record.facts.get("skips_elections"):
+        yield "not tested: elections, because the other nodes served at once whenever one was cut off"
+        return
     steps = record.facts.get("steps", ())
     completed = {step["name"] for step in steps if step["is_complete"]}
     missed = {

@@ -142,6 +142,8 @@ def repeat_command(record: Record) -> str:
     if "--out" in words:  # recorded by an older version
         place = words.index("--out")
         del words[place : place + 2]
+    if record.verdict is RunVerdict.FAILED and words[:2] == ["chaos", "run"]:
+        words += ["--test-count", "10"]  # a bug may show in only some runs, so one pass confirms no fix
     return command_hint(console.join(words))
 
 

@@ -9,7 +9,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS
-from raftkv.lab.chaos.interface import BETWEEN_SIDES, UNFINISHED, FaultRecord
+from raftkv.lab.chaos.interface import BETWEEN_SIDES, HELD_MESSAGES, UNFINISHED, FaultRecord
 from raftkv.lab.chaos.record import LeaderChange, Record, Symptom
 from raftkv.lab.chaos.report.symptom import symptom_of
 from raftkv.text.values import counted, plain
@@ -142,7 +142,7 @@ def _fault_events(fault: FaultRecord, faults: Sequence[FaultRecord], end: float)
         ending = f"{_are(nodes)} restarted"
     elif fault.group == "members" or fault.kind == "disk-eio":
         yield _Event(fault.begun, f"{fault.kind}: {fault.detail}", _Topic.RESTART)
-    elif fault.kind == "links-step":
+    elif fault.kind in ("links-step", HELD_MESSAGES):
         yield _Event(fault.begun, fault.detail, _Topic.REPEAT)
     elif fault.kind in REPEATING_KINDS:
         what = "are delivered again" if fault.kind == "links-duplicating" else "arrive after later ones"

@@ -4,7 +4,7 @@ import asyncio
 import os
 import shutil
 from abc import abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from math import inf
 from pathlib import Path
@@ -18,7 +18,7 @@ from raftkv.lab.chaos.proxy.network import CLIENTS, UNKNOWN, LinkHold, Network, 
 from raftkv.lab.cluster.launcher import LAST_LINES, tail
 from raftkv.lab.cluster.watchdog import Watchdog
 from raftkv.platform import require_unix
-from raftkv.platform.processes import ProcessTree, port_holders
+from raftkv.platform.processes import Process, ProcessTree, port_holders
 
 START_SECONDS = 90.0
 """Seconds for all nodes to become ready. After that the run is aborted."""
@@ -89,6 +89,10 @@ class ProxiedSystem(System):
             )
 
         return undo
+
+    def jitter(self, draw_mean: Callable[[], float]) -> Undo:
+        before = self.network.set_jitter(draw_mean).jittered
+        return lambda: _effects(chunks_delayed=self.network.set_jitter(lambda: 0.0).jittered - before)
 
     def _owner(self, port: int) -> str:
         """Return the endpoint that has opened a connection from a local port, or ""."""
@@ -214,6 +218,9 @@ class LocalSystem[N: LocalNode](ProxiedSystem):
         self.record_crashes()  # a node that had already exited must count as a crash
         nodes = [self.by_name[name] for name in names]
         running = sum(node.runs for node in nodes)
+        # The search for a tree takes long enough for a node to save what it has just acknowledged.
+        for tree in (node.process for node in nodes if node.process and not gently):
+            Process(*tree).pause()
         for node in nodes:
             node.down = True
             if node.process is None:

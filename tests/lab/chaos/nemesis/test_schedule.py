@@ -405,6 +405,8 @@ def test_a_sequence_waits_for_the_operations_that_cover_the_last_fault(loop):
         await asyncio.sleep(5)
 
     starts, made = [], schedule(loop, 1, named("partition-one"))
-    made._sequence = SimpleNamespace(run=run_sequence, share=1 / 4, has_deposed_a_leader=True)
+    made._sequence = SimpleNamespace(
+        run=run_sequence, share=1 / 4, has_deposed_a_leader=True, needs_no_leader=False
+    )
     (fault,) = run(loop, made, 30)
     assert starts[1] - fault.ended > ELECTION_SECONDS  # no client was served

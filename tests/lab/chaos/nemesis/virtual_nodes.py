@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from functools import cache
+from functools import cache, partial
 from io import StringIO
 from pathlib import Path
 from random import Random
@@ -117,23 +117,32 @@ class VirtualNode:
             self._node.send(message["src"], type="init_ok", in_reply_to=body["msg_id"])
 
 
-def virtual_run(monkeypatch, out, words="", *, election=0.3, translate=None, writes_files=False, **flags):
+def virtual_run(monkeypatch, out, words="", *, election=0.3, translate=None, **flags):
     """Return the record of a run with these bugs and options of the node. ``flags`` are ``RunOptions``.
 
     ``translate(body, sign)`` rewrites each message that a node sends (1) or receives (-1). It drops a sent
     one by returning None.
     """
 
+    def make_node(loop, seed):
+        program = load_program(words.split(), election, loop, seed)
+        if translate:
+            program["renumber"] = translate
+        return partial(VirtualNode, program)
+
+    return run_on(monkeypatch, out, make_node, **flags)
+
+
+def run_on(monkeypatch, out, make_node, *, writes_files=False, **flags):
+    """Return the record of a run. ``make_node(loop, seed)`` returns what stands in for ``NodeProcess``."""
+
     async def in_this_thread(function):
         function()
 
     loop, network = SimLoop(), "raftkv.lab.chaos.systems.maelstrom.network"
     options = RunOptions("raftkv", 3, "lin-kv", "all,kill", 60, 0, out, node="true")._replace(**flags)
-    program = load_program(words.split(), election, loop, options.seed)
-    if translate:
-        program["renumber"] = translate
     monkeypatch.setattr("raftkv.lab.chaos.interface.perf_counter", loop.time)
-    monkeypatch.setattr(f"{network}.NodeProcess", lambda *arguments: VirtualNode(program, *arguments))
+    monkeypatch.setattr(f"{network}.NodeProcess", make_node(loop, options.seed))
     monkeypatch.setattr(f"{network}.Watchdog", lambda _: SimpleNamespace(directory=out, close=lambda: None))
     monkeypatch.setattr(asyncio, "to_thread", in_this_thread)
     if not writes_files:

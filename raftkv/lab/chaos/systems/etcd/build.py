@@ -55,8 +55,10 @@ def components(system: EtcdSystem, options: RunOptions) -> Components:
     """Return the clients and checks for a system."""
     per_node = QUEUEING_CLIENTS_PER_NODE if options.workload in QUEUEING else CLIENTS_PER_NODE
     count = options.clients or per_node * len(system.nodes)
+    has_fixed_clients = options.clients or options.has_fixed_pace or options.workload in QUEUEING
+    extra = 0 if has_fixed_clients else count // 2  # for busy spells
     random = Random(f"{options.seed}/{options.workload}")  # noqa: S311
-    workload = make(options.workload, clients=count, random=random)
+    workload = make(options.workload, clients=count + extra, random=random)
     replicas = Replicas(system)
     if isinstance(workload, AppendWorkload):
         workload.consistency = options.consistency or workload.consistency
@@ -66,7 +68,7 @@ def components(system: EtcdSystem, options: RunOptions) -> Components:
         system.safe_revision = replicas.seen  # compact only what is in the change log
     traffic = Traffic(system.clock, options.seconds, options.rate)
     make_port = _port_factory(options.through, system, replicas.seen)
-    clients = Workers(system, workload, make_port, traffic, count=count, seed=options.seed)
+    clients = Workers(system, workload, make_port, traffic, count=count, seed=options.seed, extra=extra)
     clients.change_log = replicas.change_log
     parts = Components(system, clients, (replicas,))
     if options.core and isinstance(system, Cluster):

@@ -1,7 +1,7 @@
 """The network: starts the nodes, routes their messages under the current faults, and keeps a trace."""
 
 import asyncio
-from collections import Counter, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -153,6 +153,8 @@ class MessageNetwork(System):
         self._logs: dict[str, Log] = {}
         self._paused: set[str] = set()
         self._degraded: Sequence[LinkId] | None = None  # the links that have ``conditions``; None: all
+        self._mean_jitter: defaultdict[LinkId, float] | None = None
+        self._held: dict[LinkId, list[tuple[Message, Traced]]] = {}
         self._backlogs: dict[str, _Backlog] = {}  # of the nodes that have not answered init
         self._in_flight_bytes = Counter[str]()
         self._recent = deque[LinkId](maxlen=RECENT_MESSAGES)  # for ``likely_leader``
@@ -372,6 +374,28 @@ class MessageNetwork(System):
 
         return undo
 
+    def hold(self, links: Sequence[LinkId]) -> Undo:
+        held: list[tuple[Message, Traced]] = []
+        self._held |= dict.fromkeys(links, held)
+
+        def undo() -> Sequence[Effect]:
+            for link in links:
+                del self._held[link]
+            for message, traced in held:
+                self._deliver(message, traced)
+            return [Effect("messages held", len(held))]
+
+        return undo
+
+    def jitter(self, draw_mean: Callable[[], float]) -> Undo:
+        self._mean_jitter, before = defaultdict(draw_mean), self.counts["jittered"]
+
+        def undo() -> Sequence[Effect]:
+            self._mean_jitter = None
+            return [Effect("messages delayed", self.counts["jittered"] - before)]
+
+        return undo
+
     # ---------------------------------------------------------------- clients
 
     def request(self, client: str, node: str, body: Body, on_reply: Callable[[Body], None]) -> bool:
@@ -439,6 +463,9 @@ class MessageNetwork(System):
             self.counts["delayed"] += 1
         if self.latency.seconds:
             delay += self.latency.seconds * DISTRIBUTIONS[self.latency.distribution](self._random)
+        if self._mean_jitter is not None and sender != message.dest:
+            self.counts["jittered"] += 1
+            delay += self._random.expovariate(1 / self._mean_jitter[sender, message.dest])
         if self._happens("reordered", conditions.reordering):
             delay += self._random.uniform(0, LATE_SECONDS)
         self._send(sender, message, delay, lose=self._happens("lost", conditions.loss))
@@ -495,6 +522,9 @@ class MessageNetwork(System):
             self._deliver(message, traced)
 
     def _deliver(self, message: Message, traced: Traced) -> None:
+        if (held := self._held.get((traced.sender, message.dest))) is not None:
+            held.append((message, traced))
+            return
         self._in_flight_bytes[traced.sender] -= len(message.line)
         traced.ended = self.clock()
         if (traced.sender, message.dest) in self.cut:

@@ -30,6 +30,9 @@ __all__ = ["TIMEOUT_SECONDS", "build", "new_record", "record_run", "watched"]
 MIX = Mix(repeated=(*SMALL_VALUES, 0, LARGE_VALUE))
 """No value is negative, because Maelstrom sends none, and nodes written for it may use unsigned integers."""
 
+BUSY_CLIENTS = 48
+"""The clients of a busy spell. They pause between requests, so it takes many for requests to overlap."""
+
 
 def build(options: RunOptions) -> Components:
     """Return the components, without starting anything. Raises ``ConfigError``."""
@@ -39,10 +42,10 @@ def build(options: RunOptions) -> Components:
         raise ConfigError(f"--node has no workload {options.workload!r}; choose from: {choices}")
     nodes = options.node_names or options.nodes
     network = MessageNetwork(words, nodes, options.out, seed=options.seed, timeout=options.timeout)
-    network.latency = Latency(options.latency / 1000, options.latency_dist)
+    network.latency = Latency((options.latency or 0) / 1000, options.latency_dist)
     if options.workload == ECHO:  # it needs no messages between the nodes
         network.on_request |= BETWEEN_NODES
-    plan = Plan.of(options, MAELSTROM_GENERATORS[options.workload], MIX)
+    plan = Plan.of(options, MAELSTROM_GENERATORS[options.workload], MIX, BUSY_CLIENTS)
     clients = NodeClients(network, options.workload, options.seed, plan)
     clients.min_ops = options.min_ops
     network.journal = Journal()

@@ -16,12 +16,15 @@ from raftkv.lab.user_classes import model_named
 
 MIX = Mix(repeated=(0, 0, 1, 2, -1, LARGE_VALUE), prefix="k")
 
+BUSY_CLIENTS = 24
+"""The clients of a busy spell. Each may need a thread, and a connection to the user's system."""
+
 
 def build(options: RunOptions) -> Components:
     """Return the components, without starting anything. Raises ``ConfigError``."""
     adapter = Adapter(options.system)
     model = model_named(options.model) if options.model else None
-    plan = Plan.of(options, generator_for(options.workload, model), MIX)._replace(model=model)
+    plan = Plan.of(options, generator_for(options.workload, model), MIX, BUSY_CLIENTS)._replace(model=model)
     if not plan.consistency and hasattr(adapter.user, "consistency"):
         try:
             plan = plan._replace(consistency=level_named(adapter.user.consistency).name)

@@ -35,6 +35,7 @@ class CustomCluster(LocalSystem[LocalNode]):
         self.name, self.version = adapter.name, str(getattr(adapter.user, "version", ""))
         self.adapter = adapter
         self.election_seconds = adapter.election_seconds
+        self.has_no_roles = not adapter.has_roles
         self.views: dict[str, Node] = {}  # each node as the user's class sees it
         self.uncut_pairs: set[tuple[str, str]] = set()  # nodes that an extra port connected across a cut
         self._commands: dict[str, list[str]] = {}
