@@ -58,6 +58,7 @@ class RestartSequence(FaultSequence):
             (Purpose.CHANGE_SIDES, self._change_sides),
             (Purpose.LATE_ANSWERS, self._delay_answers),
             (Purpose.LATE_MESSAGES, self._delay_one_side),
+            (Purpose.OUTDATED_ANSWERS, self._outdate_answers),
         ]
         return [steps, [*steps, (Purpose.RESTART_ALL, self._restart_all)]]
 
@@ -93,6 +94,13 @@ class RestartSequence(FaultSequence):
             await self._sleep(self._random.uniform(0, ROUND_TRIP_SECONDS))
             await self._await_answer(node)
             await self._restart_once_or_twice([node])
+
+    async def _outdate_answers(self) -> None:
+        """Hold a node's answers to one side while it works on with the other, which makes them outdated."""
+        node, _first, second = await self._bridge()
+        async with self._holding([node], second):
+            await self._work(self._system.nodes, Work.USUAL)
+            await self._restart([node])
 
     async def _restart_all(self) -> None:
         """Restart all nodes amid their work, and read what they have acknowledged."""

@@ -18,9 +18,16 @@ from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS
 from raftkv.lab.chaos.clients.traffic import IDLE_SECONDS, Traffic, Work
 from raftkv.lab.chaos.errors import NotApplicable
 from raftkv.lab.chaos.fault_log import FaultLog
-from raftkv.lab.chaos.interface import BETWEEN_SIDES, LEADERS_DEPOSED, STALE_NODES_RETURNED, System
+from raftkv.lab.chaos.interface import (
+    BETWEEN_SIDES,
+    LEADERS_DEPOSED,
+    STALE_NODES_RETURNED,
+    Capability,
+    System,
+)
 from raftkv.lab.chaos.nemesis import targets
 from raftkv.lab.chaos.nemesis.catalogue import ELECTION_SECONDS
+from raftkv.lab.chaos.nemesis.links import RESET_SHARE
 from raftkv.lab.chaos.nemesis.processes import Kill
 from raftkv.lab.chaos.nemesis.steps import Purpose, Step
 from raftkv.lab.chaos.proxy.link import LinkId
@@ -146,6 +153,8 @@ class FaultSequence:
         self._cut_off_leader()
         await self._strand_writes(LONG_TAIL)
         await self._find_leader_with_shorter_log()
+        if "kill" in self._groups:  # its recovery must not take the stranded writes for committed
+            await self._restart(self._minority[:1])
         await self._depose_again()
 
     async def _leave_behind(self) -> None:
@@ -341,7 +350,9 @@ class FaultSequence:
     def _cut_off(self, minority: Sequence[str], kind: str = "partition-step") -> None:
         self._minority = minority
         detail = ", ".join(minority) + BETWEEN_SIDES + ", ".join(self._majority)
-        self._cut(partitions.between(minority, self._majority), minority, detail, kind)
+        # TCP would deliver all that the cut has held, so that no node ever missed a message.
+        reset = Capability.CONNECTIONS in self._system.capabilities and self._random.random() < RESET_SHARE
+        self._cut(partitions.between(minority, self._majority), minority, detail, kind, reset=reset)
 
     def _cut(
         self,
@@ -351,12 +362,13 @@ class FaultSequence:
         kind: str = "partition-step",
         *,
         keeps_cut: bool = False,
+        reset: bool = False,
     ) -> None:
         """Replace the cut. The new one comes first, so that no message slips through in between."""
         end_previous, self._end_cut = self._end_cut, lambda: None
         if links:
             entry = self._log.begin(kind, "partition", nodes, detail, keeps_cut=keeps_cut)
-            undo = self._system.block(list(dict.fromkeys(links)))
+            undo = self._system.block(list(dict.fromkeys(links)), reset=reset)
             self._end_cut = lambda: self._log.end(entry, undo)
         end_previous()
 

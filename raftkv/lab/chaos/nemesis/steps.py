@@ -25,6 +25,7 @@ class Purpose(Enum):
     CHANGE_SIDES = "restart between two majorities", "that a node remembers what it has acknowledged"
     LATE_ANSWERS = "restart with late answers", "that a restarted node keeps what its answers promised"
     LATE_MESSAGES = "restart with late messages", "that older messages do not mislead a restarted node"
+    OUTDATED_ANSWERS = "restart with outdated answers", "that an old answer does not count for a new request"
     RESTART_ALL = "restart of all nodes", "that a write is saved before it is acknowledged"
 
     def __init__(self, title: str, tests: str) -> None:
