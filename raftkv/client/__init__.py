@@ -8,6 +8,7 @@ The package has three parts. **The rules** decide, do no I/O, and serve both tra
 - ``liveness``: when a silent connection is given up. Its ``Monitor`` plans probes for each ``Wait``, whose
   ``Subject`` says what to read. ``position`` and ``tenure`` have the subjects of streams.
 - ``position``: where a stream resumes; ``tenure``: when a lease is renewed, and when it is lost
+- ``copy_position``: when a live copy may resume; ``prefix_state``: its keys at one revision
 - ``endpoint``: the order of the members; ``credentials``: when to log in (it also loads the TLS files)
 - ``arguments``, ``keys``, ``ops``, ``compare`` and ``pages`` build requests.
 - ``responses``, ``decoding``, ``results`` and ``errors`` interpret responses.
@@ -15,7 +16,8 @@ The package has three parts. **The rules** decide, do no I/O, and serve both tra
 **The asyncio transport** applies them with aiohttp:
 
 - ``http`` sends requests and probes, with ``pool`` and ``timers``. ``subscription`` receives streams.
-- ``client`` is the API, with ``txn``, ``watch``, ``lease``, ``lock``, ``election`` and ``cluster``.
+- ``client`` is the API, with ``ranges``, ``txn``, ``watch``, ``live_copy``, ``lease``, ``lock``,
+  ``election`` and ``cluster``.
 - ``blocking`` runs that API on a thread, with ``loop_thread``, ``green`` and ``guarded_exit``.
 
 **The standard library's transport** applies them with ``http.client``, so that a command starts quickly:
@@ -52,7 +54,9 @@ __lazy_modules__ = [
     "raftkv.client.client",
     "raftkv.client.election",
     "raftkv.client.lease",
+    "raftkv.client.live_copy",
     "raftkv.client.lock",
+    "raftkv.client.prefix_state",
     "raftkv.client.results",
     "raftkv.client.sync",
     "raftkv.client.txn",
@@ -67,13 +71,16 @@ if sys.version_info >= (3, 15):
         BlockingHeld,
         BlockingLeadership,
         BlockingLease,
+        BlockingLiveCopy,
         BlockingTxn,
         BlockingWatch,
     )
     from raftkv.client.client import Client
     from raftkv.client.election import Election, Leadership
     from raftkv.client.lease import Lease
+    from raftkv.client.live_copy import LiveCopy
     from raftkv.client.lock import Held
+    from raftkv.client.prefix_state import PrefixState
     from raftkv.client.results import Committed, Deleted, Found, Result, Written
     from raftkv.client.sync import SyncClient
     from raftkv.client.txn import Txn
@@ -87,6 +94,7 @@ __all__ = [
     "BlockingHeld",
     "BlockingLeadership",
     "BlockingLease",
+    "BlockingLiveCopy",
     "BlockingTxn",
     "BlockingWatch",
     "Client",
@@ -109,10 +117,12 @@ __all__ = [
     "Lease",
     "LeaseLost",
     "LeaseNotFound",
+    "LiveCopy",
     "LockTimeout",
     "NoAnswer",
     "NoSpace",
     "OutcomeUnknown",
+    "PrefixState",
     "RaftKvError",
     "Refused",
     "RequestOp",

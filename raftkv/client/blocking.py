@@ -13,7 +13,7 @@ import weakref
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, NoReturn, Self, Unpack
+from typing import TYPE_CHECKING, Any, NoReturn, Protocol, Self, Unpack
 
 from raftkv.client.arguments import LeaseRef, url_list
 from raftkv.client.client import Client
@@ -23,11 +23,12 @@ from raftkv.client.guarded_exit import GuardedExit
 from raftkv.client.http import CLOSED
 from raftkv.client.keys import Text
 from raftkv.client.lease import Lease
+from raftkv.client.live_copy import LiveCopy
 from raftkv.client.lock import IN_USE, NOT_A_BOOL, Acquisition, Held
 from raftkv.client.loop_thread import LoopThread
 from raftkv.client.ops import PutOptions, RangeOptions
+from raftkv.client.prefix_state import PrefixState
 from raftkv.client.results import Committed, Deleted, Found, Written
-from raftkv.client.subscription import Subscription
 from raftkv.client.txn import Txn
 from raftkv.client.watch import Event, Watch
 from raftkv.platform.network import fork_safe_selector
@@ -188,6 +189,10 @@ class BlockingClient:
         )
         return BlockingWatch(self._session, watch)
 
+    def live_copy(self, prefix: Text) -> BlockingLiveCopy:
+        """Read the keys that begin with ``prefix``, and return a copy that follows the store."""
+        return BlockingLiveCopy(self._session, self._client.live_copy(prefix))
+
     def lease(self, ttl: int, *, lease_id: int | LeaseRef = 0) -> BlockingLease:
         """Grant a lease of ``ttl`` seconds that is renewed in the background. See ``Client.lease``."""
         pending = self._client.lease(ttl, lease_id=lease_id)
@@ -277,10 +282,19 @@ class BlockingTxn:
         return self._session.run(self._txn.commit)
 
 
+class _Stream[T](Protocol):
+    """A ``Subscription`` or a ``LiveCopy``."""
+
+    async def __aenter__(self) -> object: ...
+    async def next(self, timeout: float | None, /) -> T: ...  # noqa: ASYNC109
+    def unread(self, item: T, /) -> None: ...
+    def close(self) -> None: ...
+
+
 class BlockingSubscription[T]:
     """An iterator over an established stream. Any thread may read it or close it."""
 
-    def __init__(self, session: _Session, subscription: Subscription[Any, T]) -> None:
+    def __init__(self, session: _Session, subscription: _Stream[T]) -> None:
         async def close() -> None:
             subscription.close()
 
@@ -339,6 +353,20 @@ class BlockingWatch(BlockingSubscription[Event]):
         with suppress(RuntimeError):  # the client is closed, so the position no longer changes
             return self._session.run(read)
         return self._watch.next_revision
+
+
+class BlockingLiveCopy(BlockingSubscription[PrefixState]):
+    """The keys under a prefix, which the client's thread keeps up to date. See ``LiveCopy``."""
+
+    def __init__(self, session: _Session, copy: LiveCopy) -> None:
+        super().__init__(session, copy)
+        self._copy = copy
+
+    @property
+    def state(self) -> PrefixState:
+        """The newest state, without a request or a wait. It lags behind the store."""
+        self._session.thread.refuse_fork()  # in a child, it would never change again
+        return self._copy.state
 
 
 class BlockingLease(LeaseRef):

@@ -4,7 +4,7 @@ import math
 from collections.abc import Iterable, Sequence
 from functools import partial
 from types import TracebackType
-from typing import Self, Unpack
+from typing import TYPE_CHECKING, Self, Unpack
 
 from raftkv.client import ops
 from raftkv.client.arguments import (
@@ -27,22 +27,23 @@ from raftkv.client.keys import Text, as_bytes, prefix_of, range_of, shown
 from raftkv.client.lease import Leases, PendingLease
 from raftkv.client.lock import Acquisition, Held, lock, take_if_free
 from raftkv.client.ops import PutOptions, RangeOptions
-from raftkv.client.pages import Pages
+from raftkv.client.ranges import read_range
 from raftkv.client.results import Deleted, Found, Written, deleted, revision_of, written
 from raftkv.client.txn import Txn
 from raftkv.client.watch import Watch
-from raftkv.errors import RaftKvError
 from raftkv.schema.kv import (
     CompactionRequest,
     CompactionResponse,
     DeleteRangeResponse,
     KeyValue,
     PutResponse,
-    RangeResponse,
     RequestOp,
 )
 from raftkv.schema.watch import FilterType, WatchCreateRequest
 from raftkv.tls.trust import Tls
+
+if TYPE_CHECKING:
+    from raftkv.client.live_copy import LiveCopy
 
 
 class Client:
@@ -188,6 +189,12 @@ class Client:
         )
         return Watch(self._http, request)
 
+    def live_copy(self, prefix: Text) -> "LiveCopy":
+        """Return a copy of the keys under ``prefix`` that follows the store. Use it in ``async with``."""
+        from raftkv.client.live_copy import LiveCopy  # the course's site has this module, but not that one
+
+        return LiveCopy(self._http, prefix)
+
     def lease(self, ttl: int, *, lease_id: int | LeaseRef = 0) -> PendingLease:
         """Grant a lease of ``ttl`` seconds that is renewed in the background.
 
@@ -217,15 +224,7 @@ class Client:
 
     async def _range(self, op: RequestOp) -> Found:
         assert op.request_range is not None
-        pages = Pages(op.request_range)
-        while True:
-            try:
-                page = await self._http.call("/v3/kv/range", pages.request(), RangeResponse, repeatable=True)
-            except RaftKvError as error:
-                pages.after(error)
-            else:
-                if (whole := pages.take(page)) is not None:
-                    return whole
+        return await read_range(self._http.call, op.request_range)
 
     async def _delete(self, op: RequestOp) -> Deleted:
         request, path = op.request_delete_range, "/v3/kv/deleterange"

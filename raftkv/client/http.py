@@ -166,13 +166,21 @@ class Http:
         return Call(self.endpoints, deadline, repeatable=repeatable, what=what)
 
     async def call[M](
-        self, path: str, request: Any, reply: type[M], *, repeatable: bool, streamed: bool = False
+        self,
+        path: str,
+        request: Any,
+        reply: type[M],
+        *,
+        repeatable: bool,
+        streamed: bool = False,
+        seconds: float | None = None,
     ) -> M:
         """Send a request, retrying where that is safe, and return the response.
 
-        ``streamed`` means that the response is a stream of one message. Raises the errors of ``Call.after``.
+        ``streamed`` means that the response is a stream of one message. ``seconds`` replaces the client's
+        timeout. Raises the errors of ``Call.after``.
         """
-        call = self.begin(path, repeatable=repeatable)
+        call = self.begin(path, repeatable=repeatable, seconds=seconds)
         return await self.send(call, path, request, reply, streamed=streamed)
 
     async def send[M](

@@ -82,6 +82,11 @@ class LoopThread:
         """Whether this is a forked child, in which the thread does not exist."""
         return self._pid != os.getpid()
 
+    def refuse_fork(self) -> None:
+        """Raise RuntimeError in a forked child."""
+        if self.is_forked:
+            raise RuntimeError(f"the {self._name} was created before a fork: create one in each process")
+
     def submit[T](self, call: Callable[[], Awaitable[T]]) -> Future[T]:
         """Start ``call()`` on the loop. Raises RuntimeError unless ``is_open``."""
 
@@ -92,8 +97,7 @@ class LoopThread:
             finally:
                 self._calls.discard(asyncio.current_task())
 
-        if self.is_forked:
-            raise RuntimeError(f"the {self._name} was created before a fork: create one in each process")
+        self.refuse_fork()
         with self._lock:
             if self._stopping:
                 raise self._closed()

@@ -33,8 +33,10 @@ class _Receiver[M, T]:
     them, when the stream is established, and when the task ends.
     """
 
-    def __init__(self, http: Http, source: Source[M, T], items: deque[T], unread: deque[list[T]]) -> None:
-        self.resumption = Resumption(source, http.endpoints, clock.now() + http.timeout)
+    def __init__(
+        self, http: Http, source: Source[M, T], items: deque[T], unread: deque[list[T]], timeout: float
+    ) -> None:
+        self.resumption = Resumption(source, http.endpoints, clock.now() + timeout)
         self.progress = asyncio.Event()
         self.has_room = asyncio.Event()
         self.wait = Wait(source)  # that of the current connection
@@ -103,11 +105,12 @@ class Subscription[M, T]:
     it opens on the first read, and ends with ``close``, with the client, or on garbage collection.
 
     If the connection or its member is lost, the stream resumes on the next member, however long that takes.
-    Only the first connection is subject to the client's timeout. Permanent errors are raised.
+    Only the first connection is subject to ``timeout``, by default the client's. Permanent errors are raised.
     """
 
-    def __init__(self, http: Http, source: Source[M, T]) -> None:
+    def __init__(self, http: Http, source: Source[M, T], *, timeout: float | None = None) -> None:
         self._http = http
+        self._timeout = http.timeout if timeout is None else timeout
         self._source = source
         self._receiver: _Receiver[M, T] | None = None
         self._items: deque[T] = deque()  # the rest of the response that is being read
@@ -177,7 +180,7 @@ class Subscription[M, T]:
 
     def _receiving(self) -> _Receiver[M, T]:
         if self._receiver is None or self._receiver.task.cancelled():  # the client may have been reopened
-            self._receiver = _Receiver(self._http, self._source, self._items, self._unread)
+            self._receiver = _Receiver(self._http, self._source, self._items, self._unread, self._timeout)
         return self._receiver
 
     async def _await_progress(self, receiver: _Receiver[M, T]) -> None:

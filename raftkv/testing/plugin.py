@@ -1,6 +1,6 @@
 """The pytest fixtures. They work with any plugin for asynchronous tests or with none, and under pytest-xdist.
 
-When a test with a cluster fails, its report includes the last lines of each member's log.
+When a test with a cluster fails, its report includes the last lines that each member logged since it began.
 
 Every run of pytest imports this module, in any project. So it imports raftkv only inside a fixture, and uses
 nothing that pytest 7.2 with pluggy 1.0 lacks.
@@ -19,6 +19,8 @@ lazy from raftkv.testing.fixture_cluster import FixtureCluster
 MARKER = "raftkv_cluster"
 CLUSTER_FIXTURES = ("raftkv_cluster", "raftkv_session_cluster")
 SHOWN_LINES = 15
+
+_SESSION_CLUSTER = pytest.StashKey["FixtureCluster"]()
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -43,11 +45,13 @@ def raftkv_cluster(request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
 
 
 @pytest.fixture(scope="session")
-def raftkv_session_cluster() -> Iterator[LocalCluster]:
+def raftkv_session_cluster(pytestconfig: pytest.Config) -> Iterator[LocalCluster]:
     """Run one three-member cluster for the whole session, or for each xdist worker. Nothing resets it."""
     with closing(FixtureCluster()) as cluster:
         cluster.open()
+        pytestconfig.stash[_SESSION_CLUSTER] = cluster
         yield cluster
+        del pytestconfig.stash[_SESSION_CLUSTER]
 
 
 @pytest.fixture
@@ -59,9 +63,16 @@ def raftkv_shared_cluster(raftkv_session_cluster: LocalCluster) -> Iterator[Loca
     raftkv_session_cluster.blocking.reset()
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Note where the logs of the session's cluster end, before the test's fixtures run."""
+    if (cluster := item.config.stash.get(_SESSION_CLUSTER, None)) is not None:
+        cluster.begin_test()
+
+
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any]:
-    """Add the members' last log lines to the report of a failed test."""
+    """Add the members' last log lines from a failed test to its report."""
     outcome = yield
     if outcome.excinfo is not None:
         return
@@ -73,5 +84,6 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any]:
         cluster = fixtures.get(name)
         if cluster is None:
             continue
-        if isinstance(cluster, LocalCluster):
-            report.sections += [(f"raftkv {one}", cluster.log(one, SHOWN_LINES)) for one in cluster.names]
+        if isinstance(cluster, FixtureCluster):
+            logs = cluster.logs_of_test(SHOWN_LINES)
+            report.sections += [(f"raftkv {member}", text) for member, text in logs.items() if text]

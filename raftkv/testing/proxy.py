@@ -50,10 +50,15 @@ class ClientProxy:
 
         self._call(hold)
 
-    def heal(self) -> None:
-        """End the cut. As with TCP, what was sent on a connection that is still open arrives late."""
+    def heal(self, *, reset: bool = False) -> None:
+        """End the cut. As with TCP, what was sent on a connection that is still open arrives late.
+
+        With ``reset``, all connections are reset instead, even without a cut, and what they held is lost.
+        """
 
         def release() -> None:
+            if reset:
+                self._network.reset_all()
             if self._hold is not None:
                 self._network.release(self._hold, reset=False)
             self._hold = None

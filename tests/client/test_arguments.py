@@ -22,6 +22,7 @@ WRONG_CALLS = [
     ("start must be", lambda c: c.get_range(1)),
     ("end must be", lambda c: c.delete_range("a", 1)),
     ("prefix must be bytes", lambda c: c.get_prefix(None)),
+    ("prefix must be bytes", lambda c: c.live_copy(None).__aenter__()),
     ("prefix must be a bool", lambda c: c.watch("k", prefix="k/").__aenter__()),
     ("revision must be an int, not str", lambda c: c.get("k", revision="1")),
     ("revision must be an int, not float", lambda c: c.compact(1.5)),

@@ -189,12 +189,13 @@ import os, sys
 from raftkv.client import BlockingClient
 
 client = BlockingClient(sys.argv[1])
-watch, lease = client.watch("fork"), client.lease(60)
+watch, lease, copy = client.watch("fork"), client.lease(60), client.live_copy("fork")
 if (child := os.fork()) == 0:
-    try:
-        lease.time_to_live()
-    except RuntimeError as error:
-        print(error, flush=True)
+    for use in (lease.time_to_live, lambda: copy.state):
+        try:
+            use()
+        except RuntimeError as error:
+            print(error, flush=True)
     client.put("child", "wrote")
     client.close()
     BlockingClient(sys.argv[1]).get("fork")
@@ -210,6 +211,6 @@ def test_forked_child_can_use_the_client_but_not_its_leases_and_unclosed_clients
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
     assert (done.returncode, done.stderr) == (0, "")
     assert done.stdout.splitlines() == [
-        "the client was created before a fork: create one in each process",
+        *["the client was created before a fork: create one in each process"] * 2,
         "b'after the child' b'wrote'",
     ]

@@ -105,7 +105,7 @@ def in_thread(work):
 
 
 class Users:
-    """Watchers, observers, the holder of one lock, and waiters that take turns with another."""
+    """Watchers, observers, live copies, the holder of one lock, and waiters that take turns with another."""
 
     def __init__(self, urls, operator):
         self.urls, self.operator = urls, operator
@@ -116,6 +116,7 @@ class Users:
         self.tasks = await stack.enter_async_context(asyncio.TaskGroup())
         rotations = [self.urls[n:] + self.urls[:n] for n in range(3)]
         self.clients = [await stack.enter_async_context(Client(urls, timeout=None)) for urls in rotations]
+        self.copies = [await stack.enter_async_context(client.live_copy("k")) for client in self.clients]
         for client in self.clients:
             watch = await stack.enter_async_context(client.watch("k"))
             self.seen.append([])
@@ -160,6 +161,7 @@ class Users:
         async with operator.election("e").campaign(value, ttl=TTL):
             await until(lambda: all(one[-1:] == [value] for one in self.leaders), f"an observer, {fault}")
         await until(lambda: all(seen == self.written for seen in self.seen), f"a watcher, {fault}")
+        await until(lambda: all(copy.state.get("k") == pair for copy in self.copies), f"a copy, {fault}")
         await until(lambda: all(turn.done() for turn in self.turns), f"a waiter, {fault}")
         assert (await operator.get_prefix("turns/")).count == 0, f"a lock was not released, {fault}"
         deadline = self.held.lease._tenure.deadline

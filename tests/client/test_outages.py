@@ -1,6 +1,7 @@
-"""The recipes, as the docs print them, through generated sequences of faults on raftkv and on etcd.
+"""A live copy, and the election recipe as the docs print it, through generated sequences of faults.
 
-The store is one process. Each client reaches it through two relays, which stand for two members.
+The store is one process of raftkv or etcd. Each client reaches it through two relays, which stand for two
+members.
 """
 
 import asyncio
@@ -47,7 +48,7 @@ class Store:
 
 
 class Site:
-    """Two instances of the election recipe, and one of the configuration recipe."""
+    """Two instances of the election recipe, and a live copy of the configuration."""
 
     def __init__(self, store, operator):
         self.store, self.operator = store, operator
@@ -80,15 +81,15 @@ class Site:
             self.leading.remove(name)
 
     def _follow(self, client):
-        for config in recipe("Configuration with a watch")["configurations"](client, "app/"):
-            self.config = config
+        for state in client.live_copy("app/"):
+            self.config = state
 
     async def settle(self, after):
         """Wait for the configuration to follow two changes, and for exactly the elected instance to lead."""
         for _ in range(2):
             self.writes += 1
             await self.operator.put(f"app/{self.writes}", "v")
-            stored = {pair.key: pair.value for pair in (await self.operator.get_prefix("app/")).kvs}
+            stored = {pair.key: pair for pair in (await self.operator.get_prefix("app/")).kvs}
             await until(lambda stored=stored: self.config == stored, f"no configuration after {after}")
         async with asyncio.timeout(SECONDS):
             while True:
@@ -163,7 +164,7 @@ async def test_recipes_recover_from_every_fault(system, seed, tmp_path, monkeypa
         "acquiring the leadership of 'scheduler' failed, and keeps trying",
         "acquiring the leadership of 'scheduler' reached the cluster after",
         "the leadership of 'scheduler' is lost: the lease was not renewed in time",
-        "the watch of 'app/' failed, and keeps trying",
+        "the live copy of 'app/' failed, and keeps trying",
     ):
         assert text in caplog.text
 

@@ -1,4 +1,4 @@
-"""A holder, a waiter and two watchers through generated changes of authentication and TLS files.
+"""A holder, a waiter, two watchers and a live copy through generated changes of authentication and TLS.
 
 They are permitted throughout, so nothing may interrupt them, on raftkv and on etcd. One watcher is etcdctl.
 """
@@ -163,12 +163,13 @@ class Site:
         self.suspended += TTL / 2
 
 
-async def expect_delivery(site, writer, watch):
+async def expect_delivery(site, writer, watch, copy):
     site.step += 1
     value = b"%d" % site.step
     await writer.get("app/config")  # unlike a write, a read may be repeated on a new connection
     written = await writer.put("app/config", value)
     assert (await watch.next()).value == value
+    await until(lambda: copy.state.revision == written.revision and copy.state["app/config"].value == value)
     if site.etcdctl is None:
         await site.start_etcdctl(written.revision)
     assert [await site.etcdctl.stdout.readline() for _ in range(3)] == [
@@ -197,15 +198,16 @@ async def test_permitted_clients_are_never_interrupted(system, seed, tmp_path, m
         await site.add_users()
         holder, waiter, watcher, writer = [await stack.enter_async_context(site.client()) for _ in range(4)]
         watch = await stack.enter_async_context(watcher.watch("app/config"))
+        copy = await stack.enter_async_context(watcher.live_copy("app/config"))
         held = await holder.lock("app/job", ttl=TTL).acquire()
         turn = asyncio.create_task(waiter.lock("app/job", ttl=TTL).acquire())
         stack.push_async_callback(stop, turn)
-        await expect_delivery(site, writer, watch)
+        await expect_delivery(site, writer, watch, copy)
         for event in Random(seed).sample(EVENTS, len(EVENTS)) if seed else EVENTS:
             logging.getLogger(__name__).warning("event: %s", event)
             async with asyncio.timeout(SECONDS):
                 await getattr(site, event)()
-                await expect_delivery(site, writer, watch)
+                await expect_delivery(site, writer, watch, copy)
                 await expect_renewal(held)
             assert not held.lost.is_set() and not turn.done(), f"after {event}"
         await held.release()

@@ -13,6 +13,7 @@ from functools import partial
 
 from raftkv.client import BlockingClient, Client, Election, Held, Leadership, Lease, Txn, Watch, blocking
 from raftkv.client.cluster import Cluster
+from raftkv.client.live_copy import LiveCopy
 from raftkv.client.lock import Acquisition
 from raftkv.client.subscription import Subscription
 
@@ -23,13 +24,14 @@ COUNTERPARTS = {
     blocking.BlockingHeld: Held,
     blocking.BlockingLeadership: Leadership,
     blocking.BlockingLease: Lease,
+    blocking.BlockingLiveCopy: LiveCopy,
     blocking.BlockingMembership: Cluster,
     blocking.BlockingSubscription: Subscription,
     blocking.BlockingTxn: Txn,
     blocking.BlockingWatch: Watch,
 }
 
-STARTED_BY_THE_CALL = {"lease", "observe", "watch"}
+STARTED_BY_THE_CALL = {"lease", "live_copy", "observe", "watch"}
 """Methods that block in ``BlockingClient``, and return an object that starts later in ``Client``."""
 
 

@@ -5,11 +5,13 @@ import signal
 import subprocess
 import sys
 import threading
+from contextlib import closing, suppress
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
 
-from raftkv.client import NoAnswer, SyncClient, Unreachable
+from raftkv.client import Compacted, Endpoint, NoAnswer, SyncClient, Unreachable
 from raftkv.lab.cluster import UnknownMember, WrongArguments
 from raftkv.lab.cluster.processes import wait_until
 from raftkv.testing import BlockingCluster, LocalCluster
@@ -113,6 +115,24 @@ def test_members_are_named_as_lists_and_as_the_leader():
 
 
 @pytest.mark.e2e
+def test_a_reset_loses_what_a_cut_has_held_and_ends_idle_connections_too():
+    with BlockingCluster(1) as cluster, cluster.client() as direct:
+        proxy = cluster.proxy()
+        endpoint = Endpoint.parse(proxy.urls[0])
+        idle = HTTPConnection(endpoint.host, endpoint.port, timeout=SECONDS)
+        with closing(idle), proxy.client() as service, service.watch("k") as watch:
+            idle.request("GET", "/version")
+            idle.getresponse().read()
+            proxy.cut()
+            direct.put("k")
+            direct.compact(direct.put("k").revision)
+            proxy.heal(reset=True)
+            with pytest.raises(Compacted):
+                watch.next(SECONDS)
+            with suppress(ConnectionResetError):
+                assert idle.sock.recv(1) == b""
+
+
 def test_a_proxy_cuts_off_only_its_own_clients():
     with BlockingCluster(1) as cluster:
         cut, other = cluster.proxy("a"), cluster.proxy("b")

@@ -70,6 +70,8 @@ async def execute(
         with_delays=options.latency is None and not options.availability,
     )
     facts: Facts = {"clients": parts.clients.count, "kinds": [[kind.name, kind.group] for kind in kinds]}
+    if parts.clients.extra:
+        facts["extra_clients"] = parts.clients.extra
     if obstacle:
         facts["sequences_off"] = obstacle
     run = Run(parts, Record(run_facts(options) | facts))

@@ -31,9 +31,10 @@ WATCH_SECONDS = 1.0
 
 
 class RunClients(Protocol):
-    """All ``count`` clients of a run."""
+    """All clients of a run: ``count`` of them, and in busy spells ``extra`` more."""
 
     count: int
+    extra: int
     traffic: Traffic
 
     async def prepare(self) -> None:

@@ -77,6 +77,7 @@ def test_a_program_that_does_nothing_is_broken(address, body):
         ("import socket", "invalid", 2, "this page cannot import socket; it has raftkv.client, and"),
         ("import time; time.sleep(1)", "invalid", 2, "this page has no time.sleep"),
         ("await asyncio.gather()", "invalid", 2, "of asyncio it has sleep, timeout,"),
+        ("client.live_copy('p')", "invalid", 2, "no live copies"),
         ("client.election('e')", "invalid", 2, "no elections"),
         ("await client.get('x')\n    return seet", "error", 3, "NameError: name 'seet' is not defined"),
         ("await client.put('seat', 1)", "error", 2, "TypeError: value must be bytes or str, not int."),

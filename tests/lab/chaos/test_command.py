@@ -13,7 +13,9 @@ from typing import Any
 
 import pytest
 
+from raftkv.cli.lab.chaos_options import run_options
 from raftkv.cli.main import main
+from raftkv.cli.parser import build_parser
 from raftkv.client import BlockingClient
 from raftkv.lab.chaos.recheck import check_again
 from raftkv.lab.chaos.systems.etcd.used_keys import END_KEY, OWN_NAMES
@@ -209,6 +211,18 @@ def test_the_printed_command_repeats_the_run_every_time(emptied, tmp_path, capsy
         _, *arguments = shlex.split(printed)
     runs = [run_json(tmp_path / name) for name in ("first", "chaos-run-1", "chaos-run-2")]
     assert {(run["time"], run["clients"], run["min_ops"]) for run in runs} == {(0.3, 2, 1_000_000)}
+
+
+@pytest.mark.parametrize(
+    ("flags", "latency"),
+    [("", None), ("--latency 0", 0), ("--latency 5", 5), ("--latency-dist constant", 0)],
+)
+def test_a_latency_that_is_given_is_told_from_the_default_and_repeated(flags, latency, tmp_path):
+    def options_of(words):
+        return run_options(build_parser(*words).parse_args(words), tmp_path)
+
+    options = options_of(["chaos", "run", "--node", "node", *flags.split()])
+    assert options.latency == options_of(options.command()[1:]).latency == latency
 
 
 @pytest.mark.e2e

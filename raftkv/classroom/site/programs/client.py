@@ -398,6 +398,9 @@ class ScheduledClient(Client):
     def try_lock(self, name: Text, *, ttl: int = 10) -> Any:
         return Acquisition(self._process, name, ttl, 0, tries=True)
 
+    def live_copy(self, prefix: Text) -> NoReturn:
+        raise Unsupported("this page has no live copies; use client.watch")
+
     def election(self, name: Text) -> NoReturn:
         raise Unsupported("this page has no elections; use client.lock")
 

@@ -40,8 +40,8 @@ from raftkv.lab.workloads.timing import times_of, with_times
 CLIENTS_PER_NODE, MIN_CLIENTS = 2, 6
 """The default number of clients. Half of them write, and most anomalies need several writers."""
 
-EXTRA_KEYS = 17
-"""Keys that a busy spell adds. With many keys, a lost write is less often overwritten before it is read."""
+BUSY_KEYS = 20
+"""The keys of a busy spell. With many keys, a lost write is less often overwritten before it is read."""
 
 READ_SHARE = 0.25
 """The share of reads among the operations of a client that also writes."""
@@ -81,15 +81,16 @@ class Plan(NamedTuple):
     def of(options: RunOptions, generator: Generator, usual: Mix, busy_clients: int) -> Plan:
         """Return the plan for a run's options, which override the ``usual`` mix, also in busy spells."""
         clients = options.clients or max(MIN_CLIENTS, CLIENTS_PER_NODE * options.nodes)
-        has_fixed_clients = options.clients or options.has_fixed_pace
         # A user who has raised --max-writes-per-key may have no further keys.
         has_fixed_keys = options.key_count or options.max_writes_per_key > usual.max_writes_per_key
         mix = usual._replace(
             keys=options.key_count or usual.keys,
             max_txn_length=options.max_txn_length or usual.max_txn_length,
             max_writes_per_key=options.max_writes_per_key or usual.max_writes_per_key,
-            extra_keys=0 if has_fixed_keys or options.has_fixed_pace else EXTRA_KEYS,
+            extra_keys=0 if has_fixed_keys or options.has_fixed_pace else BUSY_KEYS - usual.keys,
         )
+        # With many clients on few keys, the check would take too long.
+        has_fixed_clients = options.clients or options.has_fixed_pace or mix.keys + mix.extra_keys < BUSY_KEYS
         return Plan(
             workload=options.workload,
             generator=generator,
@@ -110,7 +111,7 @@ class KeyedClients[C: Call](ABC):
     def __init__(self, system: System, plan: Plan) -> None:
         self.system = system
         self.plan = plan
-        self.count = plan.clients
+        self.count, self.extra = plan.clients, plan.extra_clients
         self.traffic = Traffic(system.clock, plan.seconds, plan.rate)
         if CAS in plan.generator.results and plan.model is None:
             self.traffic.probes.append(CAS)  # a cas, like a read, can expose a stale leader
@@ -138,7 +139,7 @@ class KeyedClients[C: Call](ABC):
         return
 
     async def work(self, keep_going: Callable[[], bool]) -> None:
-        await self._work(self.count, self.system.nodes, keep_going, self._operate, self.plan.extra_clients)
+        await self._work(self.count, self.system.nodes, keep_going, self._operate, self.extra)
 
     def check_for_violation(self) -> bool:
         """Check the registers that have new replies. Other histories are too costly to check so often."""

@@ -115,7 +115,7 @@ class Workers:
         self.has_reads = any(workload.draw_read(Random(0), number) for number in range(count))  # noqa: S311
         self.count = count
         self.clock = system.clock
-        self._extra = extra
+        self.extra = extra
         self._seed = seed
         self._pool: list[_Worker] = []
 
@@ -134,7 +134,7 @@ class Workers:
             raise ChaosError(f"{problem}: {wrong}") from wrong
 
     async def work(self, keep_going: Callable[[], bool]) -> None:
-        numbers = range(self.count + self._extra)
+        numbers = range(self.count + self.extra)
         self._pool = [_Worker(self, self.workload.client(number), number) for number in numbers]
         await together(one.work(Random(f"{self._seed}/{one.number}"), keep_going) for one in self._pool)  # noqa: S311
 

@@ -132,6 +132,10 @@ class Network:
             link.release(hold)
         self._regulate()
 
+    def reset_all(self) -> None:
+        """Reset every connection, and discard the bytes that it holds."""
+        self._reset(lambda _: True)
+
     def sent_by(self, node: str) -> int:
         """Return the number of chunks that a node has sent through the proxies."""
         return sum(link.counters.sent for (source, _), link in self._links.items() if source == node)

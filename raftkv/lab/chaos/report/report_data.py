@@ -150,9 +150,10 @@ def repeat_command(record: Record) -> str:
 def _facts(record: Record) -> list[list[str]]:
     """Return the rows of the page's table of facts, each as a label and a text."""
     facts, figures = record.facts, record.figures
+    extra = f" ({facts['extra_clients']} more in busy spells)" if "extra_clients" in facts else ""
     found = [
         ["nodes", str(facts.get("nodes", ""))],
-        ["clients", f"{facts.get('clients', '')}, using {facts.get('through', 'http')}"],
+        ["clients", f"{facts.get('clients', '')}{extra}, using {facts.get('through', 'http')}"],
         ["faults", str(facts.get("faults", ""))],
         ["seed", str(facts.get("seed", ""))],
         ["time", f"{facts['time']:g} s"],

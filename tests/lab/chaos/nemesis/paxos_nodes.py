@@ -9,8 +9,8 @@ from raftkv.lab.chaos.systems.maelstrom.protocol import parse
 from tests.lab.chaos.nemesis.virtual_nodes import HOP_SECONDS, START_SECONDS, run_on
 
 BUGS = {
-    "shares-ballots": "two requests at one node get the same ballot",
-    "accepts-before-promise": "an accept is compared only with the last accept",
+    "shares-ballots": "two changes at one node get the same ballot",
+    "votes-by-key": "a promise counts for the key's latest round, whichever round it answers",
     "promise-not-saved": "a restart forgets the promises",
     "saves-late": "the state is saved 20 ms after the answer",
     "reuses-ids": "a restarted node numbers its requests from 0 again",
@@ -79,10 +79,10 @@ class PaxosNode:
         else:
             write()
 
-    def _is_current(self, body, *, heeds_promise=True):
+    def _is_current(self, body):
         key = body["key"]
         self._ballot = max(self._ballot, body["ballot"][0])
-        promised = self._promised.get(key, NONE) if heeds_promise else NONE
+        promised = self._promised.get(key, NONE)
         return body["ballot"] >= max(promised, self._accepted.get(key, [NONE])[0])
 
     def _on_prepare(self, peer, body):
@@ -96,7 +96,7 @@ class PaxosNode:
 
     def _on_accept(self, peer, body):
         key = body["key"]
-        if is_current := self._is_current(body, heeds_promise=self._bug != "accepts-before-promise"):
+        if is_current := self._is_current(body):
             self._accepted[key] = [body["ballot"], body["value"]]
             self._save("accepted", key, self._accepted[key])
         self._send(
@@ -107,6 +107,8 @@ class PaxosNode:
 
     def _ask(self, on_majority, on_failure, **body):
         number = next(self._ids)
+        if self._bug == "votes-by-key" and body["type"] == "prepare":
+            number = f"key {body['key']}"
         self._rounds[number] = SimpleNamespace(votes={}, on_majority=on_majority, on_failure=on_failure)
         self._loop.call_later(GIVE_UP_SECONDS, lambda: self._rounds.pop(number, None) and on_failure())
         for node in self._nodes:
@@ -143,7 +145,7 @@ class PaxosNode:
                 value=new,
             )
 
-        if self._bug == "shares-ballots":
+        if self._bug == "shares-ballots" and kind != "read":
             ballot = [self._ballot + 1, self._name]
         else:
             self._ballot += 1

@@ -285,6 +285,21 @@ async def test_delayed_bytes_arrive_immediately_after_restore() -> None:
         assert await reader.readexactly(4) == b"late"
 
 
+async def test_jitter_delays_only_the_links_between_nodes_also_those_that_come_later() -> None:
+    network = Network(Random(1), lambda port: "")
+    links = [network.link("n1", "n2"), network.link(*TO_NODE)]
+    network.set_jitter(lambda: 3600.0)
+    links += [network.link("n2", "n1"), network.link(*FROM_NODE)]
+    sinks = [Sink() for _ in links]
+    for link, sink in zip(links, sinks, strict=True):
+        pipe = Pipe(link, lambda: None)
+        pipe.write_to(sink)
+        pipe.feed(b"x")
+    assert [sink.got for sink in sinks] == [[], [b"x"]] * 2
+    assert network.set_jitter(lambda: 0.0).jittered == 2
+    assert [sink.got for sink in sinks] == [[b"x"]] * 4
+
+
 async def test_impaired_link_resets_connections() -> None:
     async with wired() as wires:
         reader, writer = await wires.connect()
