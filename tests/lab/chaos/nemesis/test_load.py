@@ -34,21 +34,21 @@ def what_varies(record):
         "keys": most_keys_in_use(record) > 3,
         "delays": any(one.kind == "links-jitter" and one.effects for one in record.faults),
     }
-    return {name for name, varies in found.items() if varies}
+    return " ".join(name for name, varies in found.items() if varies)
 
 
 @pytest.mark.parametrize(
     ("flags", "varied"),
     [
-        pytest.param({}, {"clients", "keys", "delays"}, marks=pytest.mark.smoke),
-        ({"clients": 6, "seconds": 8}, {"keys", "delays"}),
-        ({"key_count": 3}, {"delays"}),
-        ({"max_writes_per_key": 1000}, {"delays"}),
-        ({"latency": 0}, {"clients", "keys"}),
-        ({"faults": "none"}, {"clients", "keys"}),
-        ({"nemesis_interval": 1}, {"clients", "keys", "delays"}),
-        ({"rate": 100}, {"delays"}),
-        ({"availability": 0.1}, set()),
+        pytest.param({}, "clients keys delays", marks=pytest.mark.smoke),
+        ({"clients": 6, "seconds": 8}, "keys delays"),
+        ({"key_count": 3}, "delays"),
+        ({"max_writes_per_key": 1000}, "delays"),
+        ({"latency": 0}, "clients keys"),
+        ({"faults": "none"}, "clients keys"),
+        ({"nemesis_interval": 1}, "clients keys delays"),
+        ({"rate": 100}, "delays"),
+        ({"availability": 0.1}, ""),
     ],
     ids=str,
 )
