@@ -239,7 +239,7 @@ async def test_a_reader_sees_only_states_that_the_store_had(seed, follow):
 @pytest.mark.medium
 @pytest.mark.parametrize("change", [ops.put("app/a", "new"), ops.delete("app/a")], ids=["put", "delete"])
 async def test_a_restored_store_that_has_overtaken_the_copy_is_noticed(change, follow):
-    """The copy's last event is in both histories, so a plain watch would resume and skip the change."""
+    """The copy's revision is in both histories, so a plain watch would resume and skip the change."""
     site, relay, copy = await follow()
     await site.commit(ops.put("app/a"))
     await site.commit(ops.put("app/b"))

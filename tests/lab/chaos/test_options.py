@@ -9,6 +9,9 @@ from raftkv.errors import ConfigError
 from raftkv.lab.chaos.errors import ChaosError
 from raftkv.lab.chaos.from_options import execute
 from raftkv.lab.chaos.options import RunOptions
+from raftkv.lab.chaos.record import Record, RunVerdict
+from raftkv.lab.chaos.report.report_data import repeat_command
+from raftkv.lab.chaos.systems.etcd.build import build
 
 FIGURE = "raftkv.raft.figure2:Figure2"
 
@@ -50,3 +53,26 @@ def test_a_core_that_cannot_be_run_is_refused(system: str, core: str, tmp_path: 
 def test_repeat_command_has_the_absolute_path_of_a_core_file():
     options = RunOptions("raftkv", 3, "register", "none", 1.0, 0, Path("run"), core="mine.py:MyRaft")
     assert options.command()[-2:] == ["--core", f"{Path.cwd() / 'mine.py'}:MyRaft"]
+
+
+@pytest.mark.parametrize(
+    ("verdict", "command", "ending"),
+    [
+        (RunVerdict.FAILED, "chaos run --seed 3", "--seed 3 --test-count 10"),
+        (RunVerdict.INCONCLUSIVE, "chaos run --seed 3", "--seed 3"),
+        (RunVerdict.FAILED, "learn project --seed 3", "--seed 3"),
+    ],
+)
+def test_the_advice_after_a_failure_tries_further_seeds(verdict, command, ending):
+    record = Record({"command": ["raftkv", *command.split()]})
+    record.verdict = verdict
+    assert repeat_command(record).endswith(ending)
+
+
+@pytest.mark.parametrize(
+    ("flags", "clients"),
+    [({}, (48, 24)), ({"clients": 9}, (9, 0)), ({"rate": 50}, (48, 0)), ({"workload": "lock"}, (6, 0))],
+)
+def test_raftkv_gets_extra_clients_unless_a_flag_or_a_queue_limits_them(flags, clients, tmp_path):
+    parts = build(RunOptions("raftkv", 3, "mixed", "all", 60, 0, tmp_path)._replace(**flags))
+    assert (parts.clients.count, parts.clients.extra) == clients

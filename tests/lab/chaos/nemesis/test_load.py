@@ -60,9 +60,9 @@ def test_a_high_key_count_leaves_room_for_extra_clients(run):
     assert "clients" in what_varies(run(key_count=20))
 
 
-def test_a_busy_spell_finds_a_race_that_a_calm_load_misses(run):
-    assert run("shares-ballots", seconds=10, **CALM).verdict is RunVerdict.PASSED
-    assert run("shares-ballots", seconds=10).verdict is RunVerdict.FAILED
+@pytest.mark.parametrize(("flags", "verdict"), [({}, RunVerdict.FAILED), (CALM, RunVerdict.PASSED)], ids=str)
+def test_a_busy_spell_finds_a_race_that_a_calm_load_misses(flags, verdict, run):
+    assert run("shares-ballots", seconds=7, **flags).verdict is verdict
 
 
 def test_the_steps_that_aim_at_a_leader_stay_calm(monkeypatch, tmp_path):
