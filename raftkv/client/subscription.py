@@ -110,7 +110,7 @@ class Subscription[M, T]:
 
     def __init__(self, http: Http, source: Source[M, T], *, timeout: float | None = None) -> None:
         self._http = http
-        self._timeout = http.timeout if timeout is None else timeout
+        self._timeout = timeout
         self._source = source
         self._receiver: _Receiver[M, T] | None = None
         self._items: deque[T] = deque()  # the rest of the response that is being read
@@ -180,7 +180,8 @@ class Subscription[M, T]:
 
     def _receiving(self) -> _Receiver[M, T]:
         if self._receiver is None or self._receiver.task.cancelled():  # the client may have been reopened
-            self._receiver = _Receiver(self._http, self._source, self._items, self._unread, self._timeout)
+            timeout = self._http.timeout if self._timeout is None else self._timeout
+            self._receiver = _Receiver(self._http, self._source, self._items, self._unread, timeout)
         return self._receiver
 
     async def _await_progress(self, receiver: _Receiver[M, T]) -> None:
