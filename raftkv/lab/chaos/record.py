@@ -135,6 +135,7 @@ class Facts(TypedDict, total=False):
     kinds: list[list[str]]  # the name and group of each chosen kind of fault
     interval: float  # --nemesis-interval
     sequences_off: str  # which option has turned the sequences off
+    extra_clients: int  # in busy spells
     min_ops: int
     seed: int
     time: float
@@ -155,6 +156,7 @@ class Facts(TypedDict, total=False):
     unused_addresses: list[str]  # the proxies of a user's system that had no traffic
     first_revision: int  # the change log begins after it
     has_incomplete_change_log: bool
+    skips_elections: bool  # the nodes needed no leader, so restarts replaced the steps that aim at one
     had_wider_cuts: bool  # they also held connections of unknown origin, which may have been within a side
     anomaly_types: list[str]  # of transactions
     undecided: list[str]  # isolation levels

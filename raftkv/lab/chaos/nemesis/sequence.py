@@ -18,9 +18,16 @@ from raftkv.lab.chaos.checks.coverage import RECOVERY_SECONDS
 from raftkv.lab.chaos.clients.traffic import IDLE_SECONDS, Traffic, Work
 from raftkv.lab.chaos.errors import NotApplicable
 from raftkv.lab.chaos.fault_log import FaultLog
-from raftkv.lab.chaos.interface import BETWEEN_SIDES, LEADERS_DEPOSED, STALE_NODES_RETURNED, System
+from raftkv.lab.chaos.interface import (
+    BETWEEN_SIDES,
+    LEADERS_DEPOSED,
+    STALE_NODES_RETURNED,
+    Capability,
+    System,
+)
 from raftkv.lab.chaos.nemesis import targets
 from raftkv.lab.chaos.nemesis.catalogue import ELECTION_SECONDS
+from raftkv.lab.chaos.nemesis.links import RESET_SHARE
 from raftkv.lab.chaos.nemesis.processes import Kill
 from raftkv.lab.chaos.nemesis.steps import Purpose, Step
 from raftkv.lab.chaos.proxy.link import LinkId
@@ -39,6 +46,11 @@ READ_BACKS = 6
 
 LONG_TAIL = 5
 """Writes that make a deposed leader's log longer than that of a successor who gets only one."""
+
+PROMPT_POLLS, PROMPT_FAILOVERS, PROMPT_SHARE = 2, 6, 0.8
+"""A system has no leader if the others served within two polls after six cuts of a supposed leader, and
+after this share of all such cuts. An election takes longer, and the rest allows for a busy machine.
+"""
 
 
 class Stalled(Exception):
@@ -59,6 +71,7 @@ class FaultSequence:
         self, system: System, traffic: Traffic, log: FaultLog, groups: Collection[str], random: Random
     ) -> None:
         self.has_deposed_a_leader = False
+        self._failovers = self._prompt_failovers = 0
         self._system = system
         self._traffic = traffic
         self._log = log
@@ -71,11 +84,16 @@ class FaultSequence:
         self._end_cut: Callable[[], None] = lambda: None
         self._deadline = 0.0
 
+    @property
+    def needs_no_leader(self) -> bool:
+        """Whether the system has gone on without an election, whichever node was cut off."""
+        return self._prompt_failovers >= max(PROMPT_FAILOVERS, PROMPT_SHARE * self._failovers)
+
     async def run(self, until: float, deadline: float) -> None:
         """Begin steps ``until`` a time, break off the last one at ``deadline``, and heal the network."""
         self._deadline, self._leader = deadline, ""
         self._log.reached.setdefault(LEADERS_DEPOSED, 0)
-        while self._clock() < min(until, deadline):
+        while self._clock() < min(until, deadline) and not (self.needs_no_leader and "kill" in self._groups):
             try:
                 if not self._leader:
                     await self._reunite()
@@ -135,6 +153,8 @@ class FaultSequence:
         self._cut_off_leader()
         await self._strand_writes(LONG_TAIL)
         await self._find_leader_with_shorter_log()
+        if "kill" in self._groups:  # its recovery must not take the stranded writes for committed
+            await self._restart(self._minority[:1])
         await self._depose_again()
 
     async def _leave_behind(self) -> None:
@@ -268,12 +288,18 @@ class FaultSequence:
         traffic.forget_read_backs()
         traffic.direct(dict.fromkeys(majority, Work.READ) | dict(other_work))
         give_up = self._clock() + RECOVERY_SECONDS + self._system.election_seconds
+        polls = 0
         while self._clock() < give_up:
             if any(traffic.served[node] for node in majority):
                 with suppress(NotApplicable):
                     busiest_first = sorted(majority, key=lambda node: -traffic.served[node])
-                    self._note_leader(await self._system.leader_among(busiest_first))
+                    leader = await self._system.leader_among(busiest_first)
+                    if self._leader in self._minority:
+                        self._failovers += 1
+                        self._prompt_failovers += polls <= PROMPT_POLLS
+                    self._note_leader(leader)
                     return
+            polls += 1
             await self._sleep(STATUS_POLL_SECONDS)
         raise Stalled("an answer from a new leader")
 
@@ -324,7 +350,9 @@ class FaultSequence:
     def _cut_off(self, minority: Sequence[str], kind: str = "partition-step") -> None:
         self._minority = minority
         detail = ", ".join(minority) + BETWEEN_SIDES + ", ".join(self._majority)
-        self._cut(partitions.between(minority, self._majority), minority, detail, kind)
+        # TCP would deliver all that the cut has held, so that no node ever missed a message.
+        reset = Capability.CONNECTIONS in self._system.capabilities and self._random.random() < RESET_SHARE
+        self._cut(partitions.between(minority, self._majority), minority, detail, kind, reset=reset)
 
     def _cut(
         self,
@@ -334,20 +362,25 @@ class FaultSequence:
         kind: str = "partition-step",
         *,
         keeps_cut: bool = False,
+        reset: bool = False,
     ) -> None:
         """Replace the cut. The new one comes first, so that no message slips through in between."""
         end_previous, self._end_cut = self._end_cut, lambda: None
         if links:
             entry = self._log.begin(kind, "partition", nodes, detail, keeps_cut=keeps_cut)
-            undo = self._system.block(list(dict.fromkeys(links)))
+            undo = self._system.block(list(dict.fromkeys(links)), reset=reset)
             self._end_cut = lambda: self._log.end(entry, undo)
         end_previous()
 
-    async def _restart(self, nodes: Sequence[str]) -> None:
+    async def _restart(self, nodes: Sequence[str], while_down: Callable[[], None] = lambda: None) -> None:
+        async def hold(_: Sequence[str]) -> None:
+            while_down()
+            await asyncio.sleep(0)
+
         if self._clock() + ELECTION_SECONDS > self._deadline:
             return  # they might not be back in time
         kill = Kill(targets.named(*nodes))
-        if await self._log.inject("kill-step", "kill", kill, self._random, lambda _: asyncio.sleep(0)):
+        if await self._log.inject("kill-step", "kill", kill, self._random, hold):
             self._log.reached["voters restarted"] += len(nodes)
 
     # ---------------------------------------------------------------- waiting

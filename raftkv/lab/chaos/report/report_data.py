@@ -143,15 +143,18 @@ def repeat_command(record: Record) -> str:
     if "--out" in words:  # recorded by an older version
         place = words.index("--out")
         del words[place : place + 2]
+    if record.verdict is RunVerdict.FAILED and words[:2] == ["chaos", "run"]:
+        words += ["--test-count", "10"]  # a bug may show in only some runs, so one pass confirms no fix
     return command_hint(console.join(words))
 
 
 def _facts(record: Record) -> list[list[str]]:
     """Return the rows of the page's table of facts, each as a label and a text."""
     facts, figures = record.facts, record.figures
+    extra = f" ({facts['extra_clients']} more in busy spells)" if "extra_clients" in facts else ""
     found = [
         ["nodes", str(facts.get("nodes", ""))],
-        ["clients", f"{facts.get('clients', '')}, using {facts.get('through', 'http')}"],
+        ["clients", f"{facts.get('clients', '')}{extra}, using {facts.get('through', 'http')}"],
         ["faults", str(facts.get("faults", ""))],
         ["seed", str(facts.get("seed", ""))],
         ["time", f"{facts['time']:g} s"],
