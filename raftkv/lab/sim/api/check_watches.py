@@ -39,8 +39,10 @@ class WatchFollower:
     responses have covered. Each ``on_`` method describes what is wrong with a response, or returns "".
     """
 
-    def __init__(self, request: WatchCreateRequest, created: int, events: Sequence[Event]) -> None:
-        """Follow a watch that was created at revision ``created``. ``events`` are all committed events."""
+    def __init__(self, call: ApiCall, created: int, events: Sequence[Event]) -> None:
+        """Follow the watch that ``call`` requested, and that was created at revision ``created``."""
+        request: WatchCreateRequest = call.request.create_request
+        self.call = call
         self.request = request
         self.key = request.key or b"\0"
         self.start = request.start_revision or created + 1
@@ -113,13 +115,12 @@ class WatchFollower:
         return ""
 
 
-class CreatedWatch(WatchFollower):
+class _Watch(WatchFollower):
     """A created watch. ``compacted`` is the newest compact revision that its member may have had."""
 
     def __init__(self, call: ApiCall, created: int, history: History) -> None:
         """Follow the watch that ``call`` requested, and that was created at revision ``created``."""
-        super().__init__(call.request.create_request, created, history.events)
-        self.call = call
+        super().__init__(call, created, history.events)
         self.compacted = 0
         # Whether it was canceled for a compaction, and whether it must be since its start was gone already.
         self.is_compacted = False
@@ -139,7 +140,7 @@ class StreamCheck:
         self._user = stream.wire.call.user
         self._token = stream.wire.call.metadata.token
         self._creates = deque(call for call in stream.sent if call.request.create_request)
-        self._watches: dict[int, CreatedWatch] = {}
+        self._watches: dict[int, _Watch] = {}
         self._at: float | None = None
         """When the client read the response that is being checked."""
         self._response: object = None
@@ -155,14 +156,14 @@ class StreamCheck:
             self._at = self._response = None
             self._check_complete(self._history.states[settled_index].store.revision)
 
-    def _require(self, condition: object, problem: str, watch: CreatedWatch | None = None) -> None:
+    def _require(self, condition: object, problem: str, watch: _Watch | None = None) -> None:
         if not condition:
             raise self._mismatch(problem, watch)
 
-    def _refute(self, problem: str, watch: CreatedWatch) -> None:
+    def _refute(self, problem: str, watch: _Watch) -> None:
         self._require(not problem, problem, watch)
 
-    def _mismatch(self, problem: str, watch: CreatedWatch | None = None) -> CheckFailed:
+    def _mismatch(self, problem: str, watch: _Watch | None = None) -> CheckFailed:
         subject = f"the watch {plain(watch.request)}" if watch else "the watch stream"
         call = watch.call if watch else self._stream.wire.call
         return CheckFailed(
@@ -229,7 +230,7 @@ class StreamCheck:
         """Check that the oldest unanswered create request was rightly refused or accepted."""
         self._require(self._creates, "got more created responses than it asked for")
         call = self._creates.popleft()
-        watch = CreatedWatch(call, revision, self._history)
+        watch = _Watch(call, revision, self._history)
         request = watch.request
         # The states in which the member may have answered: those with the revision in its response.
         states = [state for state in self._since(call.before) if state.store.revision == revision]
@@ -250,7 +251,7 @@ class StreamCheck:
         self._require(has_wanted_id and is_new_id, f"got the id {response.watch_id}", watch)
         self._watches[response.watch_id] = watch
 
-    def _is_invalid(self, watch: CreatedWatch) -> bool:
+    def _is_invalid(self, watch: _Watch) -> bool:
         """Return whether a watch has a negative start, an empty range, or asks for an id that is in use."""
         request = watch.request
         is_empty = request.range_end not in (b"", UNBOUNDED) and request.range_end <= watch.key
@@ -263,7 +264,7 @@ class StreamCheck:
             return False
         return all(state.auth.enabled and self._token not in state.auth.tokens for state in states)
 
-    def _check_canceled(self, watch: CreatedWatch, response: WatchResponse) -> None:
+    def _check_canceled(self, watch: _Watch, response: WatchResponse) -> None:
         """Check that a watch ended for a real compaction, a lost permission, or at the client's request."""
         states = self._since(watch.call.before)
         if compacted := response.compact_revision:
@@ -284,13 +285,13 @@ class StreamCheck:
             )
         del self._watches[response.watch_id]
 
-    def _was_canceled(self, watch_id: int, watch: CreatedWatch) -> bool:
+    def _was_canceled(self, watch_id: int, watch: _Watch) -> bool:
         """Return whether the client has asked to cancel this id since it requested the watch."""
         later = self._stream.sent[self._stream.sent.index(watch.call) :]
         cancels = [call.request.cancel_request for call in later if call.request.cancel_request]
         return any(cancel.watch_id == watch_id for cancel in cancels)
 
-    def _check_events(self, watch: CreatedWatch, response: WatchResponse, revision: int) -> None:
+    def _check_events(self, watch: _Watch, response: WatchResponse, revision: int) -> None:
         """Check that a response has the next events of a watch, and that its user may read them."""
         self._require(not (watch.is_compacted or watch.must_be_compacted), "got compacted events", watch)
         self._require(watch.request.fragment or not response.fragment, "got a fragment without asking", watch)

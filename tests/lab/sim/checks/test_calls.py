@@ -258,6 +258,13 @@ def test_stream_may_end_for_a_rare_reason(monkeypatch, text, error):
     assert error in answers
 
 
+def test_event_at_the_compacted_revision_may_lack_its_previous_value():
+    writes = at_n1("put key=a value=1", "put key=a value=2", "compact revision=3 physical")
+    text = api(*writes, "at 2 c2 via n1 watch key=a start_revision=3 prev_kv")
+    result = run_scenario(parse_scenario(text))
+    assert result.passed, result.detail
+
+
 def test_renewal_that_is_refused_without_a_reason_fails(monkeypatch):
     async def refuse(*_):
         raise errors.TooManyRequests

@@ -1,10 +1,12 @@
 """A wrong watch event is reported as what it is: skipped, out of turn, or with wrong content."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from raftkv.lab.sim.api.check_watches import WatchFollower
 from raftkv.schema.kv import KeyValue
-from raftkv.schema.watch import Event, WatchCreateRequest, WatchResponse
+from raftkv.schema.watch import Event, WatchCreateRequest, WatchRequest, WatchResponse
 
 pytestmark = pytest.mark.slow
 
@@ -14,6 +16,10 @@ def put(revision, key, value=b"v"):
 
 
 A, B, C = put(2, b"a"), put(3, b"b"), put(4, b"c")
+
+
+def follow(request):
+    return WatchFollower(SimpleNamespace(request=WatchRequest(request)), 1, [A, B, C])
 
 
 @pytest.mark.parametrize(
@@ -26,10 +32,10 @@ A, B, C = put(2, b"a"), put(3, b"b"), put(4, b"c")
     ],
 )
 def test_problem_is_named(sent, problem):
-    watch = WatchFollower(WatchCreateRequest(key=b"a", range_end=b"z"), 1, [A, B, C])
+    watch = follow(WatchCreateRequest(key=b"a", range_end=b"z"))
     assert watch.on_events(WatchResponse(events=sent)).split(";")[0].split(":")[0] == problem
 
 
 def test_report_explains_the_revision_of_the_event_and_not_the_start_of_the_watch():
-    watch = WatchFollower(WatchCreateRequest(key=b"c", start_revision=2), 1, [A, B, C])
+    watch = follow(WatchCreateRequest(key=b"c", start_revision=2))
     assert watch.due_revision == 4

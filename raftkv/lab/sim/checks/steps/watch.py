@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from raftkv.lab.sim.api.check_watches import NO_WATCH, CreatedWatch
+from raftkv.lab.sim.api.check_watches import NO_WATCH, WatchFollower
 from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.checks.steps.base import StepCheck
 from raftkv.lab.sim.world.calls import ApiCall, ClientStream
@@ -17,7 +17,7 @@ class WatchCheck(StepCheck):
     """Follows the watches of one incarnation, be they synced, unsynced or continued after a snapshot."""
 
     def start(self) -> None:
-        self._streams: dict[ClientStream, tuple[Iterator[ApiCall], dict[int, CreatedWatch]]] = {}
+        self._streams: dict[ClientStream, tuple[Iterator[ApiCall], dict[int, WatchFollower]]] = {}
         """For each stream: its create requests that are not answered yet, and its watches by id."""
         on(self.probe.connection, "responded", self._responded)
 
@@ -38,7 +38,7 @@ class WatchCheck(StepCheck):
         revision = response.header.revision if response.header else 0
         is_stream_progress = number == NO_WATCH and not response.events
         if response.created:  # each request gets one such response, in order
-            watch = CreatedWatch(next(creates), revision, history_of(self.world))
+            watch = WatchFollower(next(creates), revision, history_of(self.world).events)
             if not response.canceled:
                 watches[number] = watch
         elif response.canceled:
@@ -60,7 +60,7 @@ class WatchCheck(StepCheck):
             for watch in addressed:
                 self._refute(PROGRESS, response, watch, watch.on_progress(revision))
 
-    def _refute(self, check: str, response: WatchResponse, watch: CreatedWatch, problem: str) -> None:
+    def _refute(self, check: str, response: WatchResponse, watch: WatchFollower, problem: str) -> None:
         """Fail the run with ``problem``, which a method of ``watch`` has returned, unless that is ""."""
         if problem:
             facts = watch.call.facts(revision=watch.due_revision, answer=response)
