@@ -53,7 +53,7 @@ class ClientProxy:
     def heal(self, *, reset: bool = False) -> None:
         """End the cut. As with TCP, what was sent on a connection that is still open arrives late.
 
-        With ``reset``, all connections are reset instead, even without a cut, and what they held is lost.
+        With ``reset``, all connections are closed instead, even without a cut, and what they held is lost.
         """
 
         def release() -> None:

@@ -133,6 +133,21 @@ def test_a_reset_loses_what_a_cut_has_held_and_ends_idle_connections_too():
                 assert idle.sock.recv(1) == b""
 
 
+@pytest.mark.e2e
+def test_a_reset_loses_the_request_of_a_connection_that_was_only_just_opened():
+    with BlockingCluster(1) as cluster, cluster.client() as direct:
+        proxy = cluster.proxy()
+        endpoint = Endpoint.parse(proxy.urls[0])
+        for _ in range(30):
+            proxy.cut()
+            with closing(HTTPConnection(endpoint.host, endpoint.port, timeout=SECONDS)) as connection:
+                connection.request("POST", "/v3/kv/put", b'{"key":"Zm9v"}')
+                proxy.heal(reset=True)
+                with pytest.raises(ConnectionError):
+                    connection.getresponse()
+        assert direct.get("foo") is None
+
+
 def test_a_proxy_cuts_off_only_its_own_clients():
     with BlockingCluster(1) as cluster:
         cut, other = cluster.proxy("a"), cluster.proxy("b")

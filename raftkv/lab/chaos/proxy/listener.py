@@ -66,21 +66,30 @@ class ProxyListener:
             self._retry_timer.cancel()
         self._socket.close()
 
-    def _accept(self) -> None:
+    def accept_waiting(self) -> None:
+        """Accept the connections that the kernel has already established."""
+        while self.is_open and self._accept():
+            pass
+
+    def _accept(self) -> bool:
+        """Accept one connection. Return whether another may be waiting."""
         try:
             connection, (_host, source_port) = self._socket.accept()
-        except BlockingIOError, ConnectionAbortedError:
-            return  # the client has already disconnected
+        except BlockingIOError:
+            return False
+        except ConnectionAbortedError:
+            return True  # the client has already disconnected
         except OSError as error:
             if error.errno not in RESOURCE_ERRORS:
                 raise
             self._loop.remove_reader(self._socket)  # otherwise the loop would spin on it
             self._retry_timer = self._loop.call_later(RETRY_SECONDS, self._listen)
-            return
+            return False
         connection.setblocking(False)  # noqa: FBT003  its only argument
         task = self._loop.create_task(self._serve(connection, source_port))
         self._served.add(task)
         task.add_done_callback(self._served.discard)
+        return True
 
 
 def _bound(port: int) -> socket.socket:

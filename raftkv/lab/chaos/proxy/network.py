@@ -134,7 +134,8 @@ class Network:
 
     def reset_all(self) -> None:
         """Reset every connection, and discard the bytes that it holds."""
-        self._reset(lambda _: True)
+        for proxy in self._all_proxies():
+            proxy.reset_all()
 
     def sent_by(self, node: str) -> int:
         """Return the number of chunks that a node has sent through the proxies."""

@@ -61,10 +61,11 @@ class Proxy:
         self._announced = announced  # whether an opener sends its member id in an HTTP header
         self._listener: ProxyListener | None = None
         self._reconnect_task: asyncio.Task[None] | None = None  # runs while the node is not listening
+        self._epoch = 0  # counts the calls of ``reset_all``
 
     def open(self, at: int) -> None:
         """Start listening on port ``at``. Raises OSError if it is in use."""
-        self._listener = ProxyListener(at, self._serve)
+        self._listener = ProxyListener(at, lambda accepted, port: self._serve(accepted, port, self._epoch))
         self.regulate()
 
     async def close(self) -> None:
@@ -132,22 +133,29 @@ class Proxy:
         for connection in broken:
             connection.abort()
 
-    async def _serve(self, accepted: socket.socket, port: int) -> None:
+    def reset_all(self) -> None:
+        """Reset every connection that a client has opened, also if it is not registered yet."""
+        if self._listener is not None:
+            self._listener.accept_waiting()
+        self._epoch += 1
+        self.reset(lambda _: True)
+
+    async def _serve(self, accepted: socket.socket, port: int, epoch: int) -> None:
         """Serve a connection from ``port``, and return when both of its ends have closed."""
         loop = asyncio.get_running_loop()
         over = loop.create_future()
         try:
-            await loop.connect_accepted_socket(lambda: _Downstream(self, port, over), accepted)
+            await loop.connect_accepted_socket(lambda: _Downstream(self, port, epoch, over), accepted)
         except OSError:  # it broke before the transport was set up
             accepted.close()
             return
         await over
 
     def accept(
-        self, downstream: asyncio.Transport, port: int, over: asyncio.Future[None]
+        self, downstream: asyncio.Transport, port: int, epoch: int, over: asyncio.Future[None]
     ) -> Connection | None:
-        """Register a connection, or return None if there are too many. ``over`` completes when it closes."""
-        if self._listener is None or len(self.connections) >= MAX_CONNECTIONS:
+        """Register a connection, or return None if it must be reset. ``over`` completes when it closes."""
+        if self._listener is None or epoch != self._epoch or len(self.connections) >= MAX_CONNECTIONS:
             return None
         connection = Connection(
             downstream,
@@ -180,15 +188,16 @@ class Proxy:
 class _Downstream(asyncio.Protocol):
     """The asyncio protocol for the accepted side of a connection."""
 
-    def __init__(self, proxy: Proxy, port: int, over: asyncio.Future[None]) -> None:
+    def __init__(self, proxy: Proxy, port: int, epoch: int, over: asyncio.Future[None]) -> None:
         self._proxy = proxy
         self._port = port
+        self._epoch = epoch
         self._over = over
         self._connection: Connection | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         downstream = cast("asyncio.Transport", transport)
-        self._connection = self._proxy.accept(downstream, self._port, self._over)
+        self._connection = self._proxy.accept(downstream, self._port, self._epoch, self._over)
         if self._connection is None:
             downstream.abort()
 
