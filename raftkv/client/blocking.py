@@ -10,7 +10,7 @@ import inspect
 import os
 import threading
 import weakref
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn, Protocol, Self, Unpack
@@ -311,7 +311,7 @@ class BlockingSubscription[T]:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def __iter__(self) -> Self:
+    def __iter__(self) -> Iterator[T]:
         return self
 
     def __next__(self) -> T:
@@ -323,13 +323,19 @@ class BlockingSubscription[T]:
         async def unread(item: T) -> None:
             self._subscription.unread(item)
 
+        if (item := self._read(lambda: self._subscription.next(timeout), undo=unread)) is None:
+            raise StopIteration
+        return item
+
+    def _read(self, read: Callable[[], Awaitable[T | None]], **options: Any) -> T | None:
+        """Run a read. Return None if the stream has ended, or the client."""
         try:
             with suppress(StopAsyncIteration):
-                return self._session.run(lambda: self._subscription.next(timeout), undo=unread)
+                return self._session.run(read, **options)
         except RuntimeError:
             if self._session.thread.is_open or self._session.thread.is_forked:
                 raise
-        raise StopIteration
+        return None
 
     def close(self) -> None:
         """End the stream, and with it any loop that another thread runs over it."""
@@ -361,6 +367,11 @@ class BlockingLiveCopy(BlockingSubscription[PrefixState]):
     def __init__(self, session: _Session, copy: LiveCopy) -> None:
         super().__init__(session, copy)
         self._copy = copy
+
+    def __iter__(self) -> Iterator[PrefixState]:
+        state = None
+        while (state := self._read(partial(self._copy.other_than, state))) is not None:
+            yield state
 
     @property
     def state(self) -> PrefixState:

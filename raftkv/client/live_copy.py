@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+from collections.abc import AsyncIterator
 from contextlib import closing, suppress
 from functools import partial
 from typing import Self
@@ -44,7 +45,12 @@ class _Follower:
         )
         position = CopyPosition(request.key, request.range_end, PrefixState(found.revision, found.kvs))
         del found  # or its pairs would stay in memory after they have been replaced
-        self._publish(position.state)
+        if (
+            self.state is None
+            or self.state.revision != position.state.revision
+            or self.state != position.state
+        ):
+            self._publish(position.state)
         with closing(Subscription(http, position, timeout=math.inf)) as changes:
             async for _ in changes:
                 self._publish(position.state)
@@ -57,11 +63,11 @@ class _Follower:
 class LiveCopy:
     """The keys under a prefix, which a task keeps up to date whether or not anybody reads them.
 
-    ``state`` is the newest state. Iteration gives that state, and then waits for each newer one; a slow
+    ``state`` is the newest state. Each loop gives that state, and then waits for each newer one; a slow
     reader skips some. With ``async with``, the keys are read before the block starts. The copy ends with the
     block, with ``close``, with the client, or on garbage collection.
 
-    After a compaction or a restore, it reads all keys again. Permanent errors are raised to its readers.
+    After a lost connection, it reads all keys again. Permanent errors are raised to its readers.
     """
 
     def __init__(self, http: Http, prefix: Text) -> None:
@@ -70,12 +76,12 @@ class LiveCopy:
         assert request is not None
         self._http = http
         self._request = request
-        self._returned: PrefixState | None = None  # the last result of the iteration
+        self._returned: PrefixState | None = None  # the last result of ``next``
         self._is_closed = False
 
     async def __aenter__(self) -> Self:
         try:
-            await self._other_than(None)
+            await self.other_than(None)
         except BaseException:
             self.close()
             raise
@@ -87,14 +93,13 @@ class LiveCopy:
     def __del__(self) -> None:
         self.close()
 
-    def __aiter__(self) -> Self:
-        return self
+    async def __aiter__(self) -> AsyncIterator[PrefixState]:
+        state = None
+        while (state := await self.other_than(state)) is not None:
+            yield state
 
     async def __anext__(self) -> PrefixState:
-        if (state := await self._other_than(self._returned)) is None:
-            raise StopAsyncIteration
-        self._returned = state
-        return state
+        return await self.next()
 
     @property
     def state(self) -> PrefixState:
@@ -104,14 +109,20 @@ class LiveCopy:
         return state
 
     async def next(self, timeout: float | None = None) -> PrefixState:  # noqa: ASYNC109 - as for a watch
-        """Return the next state of the iteration, or raise TimeoutError after ``timeout`` seconds."""
+        """Return the newest state, once it is not the one that this method has returned last.
+
+        Raises TimeoutError after ``timeout`` seconds, and StopAsyncIteration if the copy ends.
+        """
         with suppress(TimeoutError):
             async with timers.Timeout(math.inf if timeout is None else duration("timeout", timeout)):
-                return await anext(self)
+                if (state := await self.other_than(self._returned)) is None:
+                    raise StopAsyncIteration
+                self._returned = state
+                return state
         raise TimeoutError("nothing changed in time")
 
     def unread(self, state: PrefixState) -> None:
-        """Let the iteration go on as if it had not returned this state."""
+        """Let ``next`` go on as if it had not returned this state."""
         if self._returned is state:
             self._returned = None
 
@@ -121,7 +132,7 @@ class LiveCopy:
         if self._follower is not None and not self._follower.task.get_loop().is_closed():
             self._follower.task.cancel()
 
-    async def _other_than(self, known: PrefixState | None) -> PrefixState | None:
+    async def other_than(self, known: PrefixState | None) -> PrefixState | None:
         """Wait for a state other than the known one. Return None if the copy ends first."""
         while not (self._is_closed or self._http.closed):
             follower = self._follower = self._follower or _Follower(self._http, self._request)

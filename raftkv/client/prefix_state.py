@@ -57,12 +57,6 @@ class PrefixState(Mapping[bytes, KeyValue]):
     def __repr__(self) -> str:
         return f"<PrefixState at revision {self._revision}, keys: {self._count}>"
 
-    def newest_pairs(self) -> list[KeyValue]:
-        """Return the pairs with the highest ``mod_revision``, in the order of their keys."""
-        pairs = [pair for leaf in _leaves(self._root) for pair in leaf.values()]
-        newest = max((pair.mod_revision for pair in pairs), default=0)
-        return sorted((pair for pair in pairs if pair.mod_revision == newest), key=lambda pair: pair.key)
-
     def after(self, events: Sequence[Event]) -> PrefixState:
         """Return the state that follows from the events of one or more whole revisions."""
         state = PrefixState(events[-1].revision)

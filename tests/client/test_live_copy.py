@@ -63,7 +63,9 @@ async def test_a_copy_needs_no_reader_and_a_slow_one_gets_the_newest_state(clien
 async def test_closing_ends_the_loop_and_keeps_the_last_state(closes, connect, urls, name):
     async with connect(urls) as client, client.live_copy(name) as copy:
         last = await copy.next()
-        waiting = asyncio.ensure_future(anext(copy, None))
+        states = aiter(copy)
+        await anext(states)
+        waiting = asyncio.ensure_future(anext(states, None))
         await asyncio.sleep(0)
         if closes == "copy":
             copy.close()
@@ -257,13 +259,23 @@ async def test_a_restored_store_that_has_overtaken_the_copy_is_noticed(change, f
     await caught_up(copy, site)
 
 
-async def test_a_copy_resumes_after_a_cut_without_reading_its_keys_again(follow):
+@pytest.mark.medium
+async def test_a_restored_store_whose_last_change_is_the_same_is_noticed(follow):
     site, relay, copy = await follow()
-    await site.commit(*(ops.put(f"app/{number}") for number in range(30)))
-    await caught_up(copy, site)
-    before = copy.state["app/0"]
-    relay.cut()
-    await site.commit(ops.put("app/new"))
-    relay.is_cut = False
-    await caught_up(copy, site)
-    assert copy.state["app/0"] is before
+    await site.back_up()
+    for value in ("bad", "good"):
+        await site.commit(ops.put("app/db", value))
+        await site.commit(ops.put("app/ready"))
+        relay.is_cut = False
+        await caught_up(copy, site)
+        relay.cut()
+        await site.restore()
+
+
+async def test_each_loop_gets_the_first_state_and_the_newest(client, name):
+    async with client.live_copy(name) as copy:
+        one, other = aiter(copy), aiter(copy)
+        for count in (0, 1):
+            async with asyncio.timeout(SECONDS):
+                assert [len(await anext(reader)) for reader in (one, other)] == [count, count]
+            await client.put(name)

@@ -104,6 +104,8 @@ class Threaded:
             await asyncio.wrap_future(self._block.submit(self._target.__exit__, *error))
 
     def __aiter__(self):
+        if isinstance(self._target, blocking.BlockingLiveCopy):  # each of its loops has its own position
+            return Threaded(self._pool, iter(self._target))
         return self
 
     async def __anext__(self):
