@@ -10,6 +10,8 @@ import pytest
 from tests.checkout import ROOT
 from tests.test_docs import FENCE, prepare_checkout
 
+pytestmark = pytest.mark.e2e
+
 README = (ROOT / "README.md").read_text(encoding="utf-8")
 COMMANDS = re.findall(r"`(\./cluster\.sh [^`]*)`", FENCE.sub("", README))
 SERVE = "./cluster.sh learn site my-course --serve"
@@ -20,7 +22,6 @@ def test_the_readme_is_short_and_has_no_command_that_nothing_runs():
     assert COMMANDS == ["./cluster.sh test", SERVE]  # .ci/run runs the first
 
 
-@pytest.mark.e2e
 @pytest.mark.usefixtures("course_root")  # it has downloaded what the site needs
 def test_the_course_is_served(tmp_path):
     prepare_checkout(tmp_path)

@@ -54,8 +54,8 @@ def operation_text(operation: Operation) -> str:
         return f"{client_name(operation.process)}: {words} ({operation.outcome.value})"
     request = " ".join(plain(one) for one in unpadded(operation.input) if one is not None)
     response = f" -> {answer}" if (answer := answer_text(operation)) else ""
-    words = f"{request_words(operation) or request}{response}"
-    return f"{client_name(operation.process)}: {words} ({operation.outcome.value})"
+    outcome = "" if answer.partition(",")[0] == operation.outcome.value else f" ({operation.outcome.value})"
+    return f"{client_name(operation.process)}: {request_words(operation) or request}{response}{outcome}"
 
 
 def answer_text(operation: Operation) -> str:

@@ -276,5 +276,7 @@ def test_faults_happen_in_the_order_of_their_times():
 def test_a_history_that_is_not_linearizable_is_reported_in_words():
     read = Operation(3, 1.0, 2.0, ("get", "k1"), (7, None))
     verdict = Verdict(Validity.INVALID, 9, "no order fits", placed=(read,), refused=(read,))
-    seen = anomaly_of(Finding(MvccKv.name, verdict, 1))
-    assert seen.detail == "invalid: no order fits; cannot be linearized: c3: get k1 -> [7, nothing] (ok)"
+    seen = anomaly_of(Finding(MvccKv.name, verdict, 1), lambda *_: 0)
+    assert (
+        seen.detail == "invalid: no order fits; cannot be linearized: c3: get k1 -> ok, at revision 7, no k1"
+    )

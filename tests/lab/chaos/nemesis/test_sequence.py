@@ -22,9 +22,9 @@ def run(monkeypatch, tmp_path):
 
 
 def assert_ends_at_a_wrong_answer(record):
-    (anomaly,) = record.findings[0].verdict.anomalies
+    (wrong,) = record.findings[0].verdict.refused
     assert record.verdict is RunVerdict.FAILED
-    assert record.facts["stopped"] - anomaly.operations[0].returned < 2
+    assert record.facts["stopped"] - wrong.returned < 2
 
 
 @pytest.mark.parametrize(

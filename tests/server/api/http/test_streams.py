@@ -12,7 +12,7 @@ from raftkv import errors
 from raftkv.raft import NO_NODE
 from raftkv.schema.maintenance import AlarmAction, AlarmRequest, AlarmType
 from raftkv.server.config import Config
-from raftkv.server.service.maintenance import BLOB_BYTES
+from raftkv.server.service.maintenance import BLOB_BYTES, READ_BYTES
 from tests.server.api.http.client import CORS, Reply, call, encode
 from tests.server.api.http.streams import dechunked, stream_error
 from tests.server.service.fake_node import FakeFile, FakeNode
@@ -73,11 +73,11 @@ async def test_stream_that_requires_a_leader_is_rejected_without_one(port: int, 
 
 
 async def test_a_stream_that_fails_later_ends_with_the_error(port: int, node: FakeNode) -> None:
-    node.backup_file = FakeFile(bytes(20 * BLOB_BYTES))
-    node.backup_file.fails_at = 8 * BLOB_BYTES
+    node.backup_file = FakeFile(bytes(2 * READ_BYTES))
+    node.backup_file.fails_at = READ_BYTES
     reply = await snapshot(port)
     lines, _, error = dechunked(reply.body).rpartition(b"\n")
-    assert (reply.status, lines.count(b'{"result"')) == ("HTTP/1.1 200 OK", 8)
+    assert (reply.status, lines.count(b'{"result"')) == ("HTTP/1.1 200 OK", READ_BYTES // BLOB_BYTES)
     text = "raftkv: backup: read failed: Input/output error"
     assert error == stream_error(13, 500, text, "Internal Server Error")
     assert node.backups == 0
