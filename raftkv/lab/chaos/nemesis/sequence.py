@@ -153,14 +153,14 @@ class FaultSequence:
         self._cut_off_leader()
         await self._strand_writes(LONG_TAIL)
         await self._find_leader_with_shorter_log()
-        if "kill" in self._groups:  # its recovery must not take the stranded writes for committed
-            await self._restart(self._minority[:1])
         await self._depose_again()
 
     async def _leave_behind(self) -> None:
         """Let a minority miss a write of the current term, and return as the leader is cut off."""
         await self._cut_off_followers()
         await self._strand_leader()
+        if "kill" in self._groups:  # its recovery must not take the stranded writes for committed
+            await self._restart(self._minority[:1])
 
     async def _hide_commit(self) -> None:
         """Let a busy leader replicate entries, and learn of that only when it can no longer tell anybody."""
