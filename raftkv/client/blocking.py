@@ -369,8 +369,8 @@ class BlockingLiveCopy(BlockingSubscription[PrefixState]):
         self._copy = copy
 
     def __iter__(self) -> Iterator[PrefixState]:
-        state = None
-        while (state := self._read(partial(self._copy.other_than, state))) is not None:
+        state, other_than = None, self._copy._other_than  # noqa: SLF001 - the two forms of one class
+        while (state := self._read(partial(other_than, state))) is not None:
             yield state
 
     @property

@@ -81,7 +81,7 @@ class LiveCopy:
 
     async def __aenter__(self) -> Self:
         try:
-            await self.other_than(None)
+            await self._other_than(None)
         except BaseException:
             self.close()
             raise
@@ -95,7 +95,7 @@ class LiveCopy:
 
     async def __aiter__(self) -> AsyncIterator[PrefixState]:
         state = None
-        while (state := await self.other_than(state)) is not None:
+        while (state := await self._other_than(state)) is not None:
             yield state
 
     async def __anext__(self) -> PrefixState:
@@ -115,7 +115,7 @@ class LiveCopy:
         """
         with suppress(TimeoutError):
             async with timers.Timeout(math.inf if timeout is None else duration("timeout", timeout)):
-                if (state := await self.other_than(self._returned)) is None:
+                if (state := await self._other_than(self._returned)) is None:
                     raise StopAsyncIteration
                 self._returned = state
                 return state
@@ -132,7 +132,7 @@ class LiveCopy:
         if self._follower is not None and not self._follower.task.get_loop().is_closed():
             self._follower.task.cancel()
 
-    async def other_than(self, known: PrefixState | None) -> PrefixState | None:
+    async def _other_than(self, known: PrefixState | None) -> PrefixState | None:
         """Wait for a state other than the known one. Return None if the copy ends first."""
         while not (self._is_closed or self._http.closed):
             follower = self._follower = self._follower or _Follower(self._http, self._request)
