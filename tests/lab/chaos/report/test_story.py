@@ -92,7 +92,7 @@ def test_a_bounded_diagram_has_the_write_the_wrong_answer_and_the_roles(run, tmp
     monkeypatch.setattr(diagram, "MAX_CALLS", 20)
     monkeypatch.setattr(diagram, "BEFORE_SECONDS", 0.1)
     record = run("longest-log-wins", writes_files=True)
-    key = record.findings[0].verdict.anomalies[0].operations[0].key
+    key = record.findings[0].verdict.refused[0].key
     page = page_data(tmp_path / "messages.html")
     write, *_, read = (one for one in page["operations"] if one["text"].split()[2] == str(key))
     assert (write["text"][:5], read["text"][:4], len(page["messages"])) == ("write", "read", 20)

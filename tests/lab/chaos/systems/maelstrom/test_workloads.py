@@ -125,7 +125,7 @@ def test_an_idle_leader_that_reads_locally_fails(options, tmp_path, capsys):
     ]
     assert main(["chaos", "run", *words]) == 1
     output = capsys.readouterr().out
-    assert "first wrong answer" in output
+    assert "s  wrong answer: " in output
     assert "is cut off from" in output
     roles = {
         one[2] for lane in page_data(tmp_path / "run-1" / "report.html")["lanes"] for one in lane["stretches"]
