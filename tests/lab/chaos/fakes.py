@@ -23,6 +23,7 @@ class InProcess(System):
 
     name = "in process"
     version = "of this tree"
+    first_revision = 1
     capabilities = frozenset({Capability.PROCESSES})
 
     def __init__(self, directory: Path, nodes: int = 3) -> None:

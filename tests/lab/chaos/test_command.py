@@ -159,10 +159,11 @@ def test_a_key_that_someone_wrote_during_an_external_run_is_not_the_runs_own(emp
 @pytest.mark.parametrize("urls", [pytest.param("raftkv", marks=pytest.mark.e2e)], indirect=True)
 def test_the_keys_of_every_workload_count_as_a_runs_own(emptied):
     command = ["chaos", "run", "--system", "external", "--endpoints", ",".join(emptied), "--faults", "none"]
+    keys = []
     with BlockingClient(emptied) as client:
         for workload in ("mixed", "unfenced"):
             main([*command, "--workload", workload, "--time", "1s", "--clients", "12"])  # unfenced may fail
-        keys = [one.key for one in client.get_prefix("").kvs]
+            keys += [one.key for one in client.get_prefix("").kvs]  # the next run deletes them
     assert {b"probe", END_KEY} <= set(keys)
     assert [key for key in keys if not OWN_NAMES.fullmatch(key)] == []
 

@@ -143,7 +143,7 @@ def test_an_idle_leader_that_refuses_a_cas_locally_fails(options, tmp_path, caps
         main(["chaos", "run", "--node", node, *options.split(), "--test-count", "3", "--out", str(tmp_path)])
         == 1
     )
-    assert re.search(r"cas key .* -> error 22", capsys.readouterr().out)
+    assert re.search(r"(?s)to change key .*: it does not have that value", capsys.readouterr().out)
 
 
 def options_of(line):
