@@ -3,7 +3,8 @@
 from raftkv.client.keys import shown
 from raftkv.client.position import Event, Position
 from raftkv.client.prefix_state import PrefixState
-from raftkv.schema.watch import WatchCreateRequest, WatchRequest, WatchResponse
+from raftkv.schema.kv import KeyValue
+from raftkv.schema.watch import EventType, WatchCreateRequest, WatchRequest, WatchResponse
 
 
 class CopyPosition(Position):
@@ -20,19 +21,21 @@ class CopyPosition(Position):
         self.name = f"the live copy of {shown(key)}"
         self._connections = 0
 
+    @property
+    def has_reconnected(self) -> bool:
+        """Whether the first connection has been lost. ``state`` then no longer changes."""
+        return self._connections > 1
+
     def request(self) -> WatchRequest:
         """Return the request that opens a stream."""
         self._connections += 1
         return super().request()
 
     def take(self, reply: WatchResponse) -> list[Event]:
-        """Apply the events that this response completes, and return only the last, as a sign of a change.
-
-        Raises StoreReplaced at the first response on any connection but the first.
-        """
+        """Apply the events that this response completes. Return one item if the copy must act."""
         events = super().take(reply)
-        if self._connections > 1:
-            raise self._replaced("it may have been, while the connection was lost")
+        if self.has_reconnected:
+            return [Event(EventType.PUT, KeyValue(), None)]
         if events:
             self.state = self.state.after(events)
         return events[-1:]

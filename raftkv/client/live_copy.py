@@ -53,6 +53,8 @@ class _Follower:
             self._publish(position.state)
         with closing(Subscription(http, position, timeout=math.inf)) as changes:
             async for _ in changes:
+                if position.has_reconnected:
+                    return
                 self._publish(position.state)
 
     def _publish(self, state: PrefixState) -> None:

@@ -169,7 +169,7 @@ async def expect_delivery(site, writer, watch, copy):
     await writer.get("app/config")  # unlike a write, a read may be repeated on a new connection
     written = await writer.put("app/config", value)
     assert (await watch.next()).value == value
-    await until(lambda: copy.state.revision == written.revision and copy.state["app/config"].value == value)
+    await until(lambda: copy.state.revision >= written.revision and copy.state["app/config"].value == value)
     if site.etcdctl is None:
         await site.start_etcdctl(written.revision)
     assert [await site.etcdctl.stdout.readline() for _ in range(3)] == [
