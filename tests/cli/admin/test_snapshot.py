@@ -183,7 +183,7 @@ def test_save_never_replaces_a_file_created_during_the_backup(
         return write(sealed(SNAPSHOT)) or 0
 
     monkeypatch.setattr(SyncClient, "backup", backup)
-    assert main(["snapshot", "save", "b.snap"]) == Exit.USAGE
+    assert main(["snapshot", "save", "b.snap", "--endpoint", members(200, STREAM).url]) == Exit.USAGE
     assert [path.read_text() for path in directory.iterdir()] == ["the only copy"]
 
 
