@@ -115,8 +115,9 @@ async def test_txn_may_have_the_configured_number_of_operations() -> None:
 
 async def test_a_deadline_ends_a_call(channel: Channel, node: FakeNode) -> None:
     node.hold.clear()
-    with pytest.raises((GRPCError, asyncio.TimeoutError)):
-        await call(channel, PUT, PutRequest(b"a"), timeout=0.05)
+    while not node.started.is_set():  # on a busy machine, the deadline may pass before the proposal begins
+        with pytest.raises((GRPCError, asyncio.TimeoutError)):
+            await call(channel, PUT, PutRequest(b"a"), timeout=0.05)
     await node.cancelled.wait()
 
 
