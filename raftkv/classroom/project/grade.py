@@ -223,7 +223,8 @@ class Grader:
 
         trial = Trial(clients, seed, observer)
         record.faults = trial.faults.records
-        await record_run(_play(stage, trial, self._program.lateness), clients, record, out, decide)
+        script = _play(stage, trial, self._program.lateness)
+        await record_run(script, clients, record, out, decide, observer=observer)
         result = _judged(result._replace(report=str(out / PAGE)), record)
         if observer and (error := observer.broken):
             return self._blame(result._replace(status="failed", observed=_explain(error, observer)), error)

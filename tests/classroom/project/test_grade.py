@@ -399,7 +399,10 @@ async def test_a_cluster_stage_names_a_broken_invariant_and_draws_the_logs(tmp_p
     (result,) = await run(tmp_path, (figure2_node, "early-commit"), [2])
     assert (result.status, result.rule) == ("failed", "commit majority"), str(result)
     assert re.search(r"n\d, term \d+: \[\d", result.observed)
-    assert '"1000=' in Path(result.report).with_name("messages.html").read_text()
+    diagram = Path(result.report).with_name("messages.html").read_text()
+    assert '"1000=' in diagram
+    steps = re.findall(r"n\d is candidate in term \d+; its log ends at 0", diagram)
+    assert len(steps) == len(set(steps)) > 0, "only the stage's own observer draws the states"
 
 
 # ---------------------------------------------------------------- the command

@@ -22,6 +22,7 @@ from raftkv.lab.chaos.systems.maelstrom.journal import Journal
 from raftkv.lab.chaos.systems.maelstrom.network import Latency, MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.node import parse_command
 from raftkv.lab.chaos.systems.maelstrom.raft.diagnosis import Diagnosis
+from raftkv.lab.chaos.systems.maelstrom.raft.observer import Observer
 from raftkv.lab.cluster.watchdog import Watchdog
 from raftkv.viewer import render
 
@@ -90,9 +91,14 @@ async def record_run(
     record: Record,
     out: Path,
     decide: Callable[[], None],
+    *,
+    observer: Observer | None,
 ) -> None:
-    """Run a script on the nodes, check the history, and write ``out``. ``decide`` sets the verdict."""
-    diagnosis = Diagnosis(clients.network)
+    """Run a script on the nodes, check the history, and write ``out``. ``decide`` sets the verdict.
+
+    The script's ``observer`` explains a failure. Without one, the messages are read as in a chaos run.
+    """
+    diagnosis = observer or Diagnosis(clients.network)
 
     def explain(record: Record) -> None:
         if record.verdict is RunVerdict.FAILED:

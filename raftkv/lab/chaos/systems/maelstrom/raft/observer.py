@@ -6,6 +6,7 @@ from contextlib import suppress
 from enum import Enum
 from typing import Any
 
+from raftkv.lab.chaos.record import LeaderChange, Record
 from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.protocol import Message
 from raftkv.lab.chaos.systems.maelstrom.raft.dialect import (
@@ -76,6 +77,14 @@ class Observer:
         """Return the one of these nodes that has led the highest term."""
         leaders = (leader.first.src for _, leader in sorted(self.wire.leaders.items(), reverse=True))
         return next((name for name in leaders if name in among), None)
+
+    def conclude(self, record: Record) -> None:
+        """Add the leaders to the facts of a run."""
+        startup = self._network.startup_seconds
+        record.facts["leaders"] = [
+            LeaderChange(time=leader.first.time - startup, node=leader.first.src, term=term)
+            for term, leader in self.wire.leaders.items()
+        ]
 
     async def await_moment(self, moment: Moment, seconds: float) -> str | None:
         """Return the leader or voter of the next such moment, or None if the time is up first."""
