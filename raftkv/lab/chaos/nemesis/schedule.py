@@ -29,6 +29,9 @@ MIN_FAULT_SECONDS, MAX_FAULT_SECONDS, MAX_OUTAGE_SECONDS = 0.8, 6.0, 1.5
 SEQUENCE_GRACE = 1.8
 """A sequence's last step is broken off after this multiple of the sequence's time."""
 
+ROUND_SECONDS = 20.0
+"""The time in which a round reaches every kind. A second opening sequence does not take it from the run."""
+
 HEALTHY_SHARE = 0.05
 """The share of a minute, or of a shorter run, in which a system with a leader is busy and has all nodes."""
 
@@ -153,6 +156,7 @@ class FaultSchedule:
         sequence, restarts = self._sequence, self._restarts
         if sequence is None:
             return []
+        share_ends = self._clock() + min(run_seconds, FULL_RUN_SECONDS) * sequence.share
         await self._run_sequence(sequence, run_seconds)
         elects = sequence.has_deposed_a_leader and not sequence.needs_no_leader
         if restarts is None or (elects and not self._system.has_no_roles):
@@ -161,13 +165,14 @@ class FaultSchedule:
                 await self._sleep(min(run_seconds, FULL_RUN_SECONDS) * HEALTHY_SHARE)
             return [sequence] if sequence.has_deposed_a_leader else []
         self.log.skips_elections = sequence.needs_no_leader
-        await self._run_sequence(restarts, run_seconds)
+        await self._run_sequence(restarts, run_seconds, max(share_ends, self._end - ROUND_SECONDS))
         return [sequence, restarts] if elects else [restarts]
 
-    async def _run_sequence(self, sequence: FaultSequence, run_seconds: float) -> None:
+    async def _run_sequence(self, sequence: FaultSequence, run_seconds: float, until: float = inf) -> None:
+        """Run a sequence for its share of the run. It begins no step after the time ``until``."""
         begun, seconds = self._clock(), min(run_seconds, FULL_RUN_SECONDS) * sequence.share
         with self._load.reserved():
-            await sequence.run(begun + seconds, min(self._end, begun + SEQUENCE_GRACE * seconds))
+            await sequence.run(min(until, begun + seconds), min(self._end, begun + SEQUENCE_GRACE * seconds))
 
     async def _disable_nodes(self, sequences: Sequence[FaultSequence], run_seconds: float) -> None:
         """Alternate between rounds and the sequences, if there are any."""

@@ -1,12 +1,11 @@
 """A store without a leader, in this process and in virtual time. Each key is a register of CASPaxos."""
 
-import asyncio
 import json
 from itertools import count
 from types import SimpleNamespace
 
 from raftkv.lab.chaos.systems.maelstrom.protocol import parse
-from tests.lab.chaos.nemesis.virtual_nodes import HOP_SECONDS, START_SECONDS, run_on
+from tests.lab.chaos.nemesis.virtual_nodes import VirtualProcess, run_on
 
 BUGS = {
     "shares-ballots": "two changes at one node get the same ballot",
@@ -20,37 +19,17 @@ NONE = [0, ""]
 GIVE_UP_SECONDS = 0.8
 
 
-class PaxosNode:
-    """Stands in for ``NodeProcess``. ``disk`` outlives it."""
+class PaxosNode(VirtualProcess):
+    """One node of the store. ``disk`` outlives it."""
 
     def __init__(self, bug, disk, name, on_message):
-        self.lines = 0
-        self._bug, self._disk, self._name, self._on_message = bug, disk, name, on_message
-        self._loop = asyncio.get_running_loop()
-        self._inbox, self._is_stopped, self._rounds = [], False, {}
+        super().__init__(name, on_message)
+        self._bug, self._disk, self._rounds = bug, disk, {}
         self._promised = {} if bug == "promise-not-saved" else dict(disk.setdefault("promised", {}))
         self._accepted = dict(disk.setdefault("accepted", {}))
         disk["starts"] = disk.get("starts", 0) + 1
         self._ids = count(0 if bug == "reuses-ids" else disk["starts"] * 10**6)
         self._ballot = 0
-
-    async def start(self, *_):
-        await asyncio.sleep(START_SECONDS)
-
-    async def kill(self, watchdog):
-        self._is_stopped = True
-
-    def pause(self, *, paused):
-        self._is_stopped = paused
-        self._loop.call_soon(self._step)
-
-    def is_paused(self):
-        return self._is_stopped
-
-    def write(self, line):
-        self._inbox.append(json.loads(line))
-        self._loop.call_later(HOP_SECONDS, self._step)
-        return True
 
     def _step(self):
         while self._inbox and not self._is_stopped:

@@ -61,15 +61,14 @@ def load_program(words, election, loop, seed):
     return program
 
 
-class VirtualNode:
-    """Stands in for ``NodeProcess``."""
+class VirtualProcess:
+    """Stands in for ``NodeProcess``. A subclass works off its inbox in ``_step``."""
 
-    def __init__(self, program, name, log, on_message, on_error):
-        self.lines, self.fail = 0, on_error
-        self._program, self._name, self._on_message = program, name, on_message
+    def __init__(self, name, on_message):
+        self.lines = 0
+        self._name, self._on_message = name, on_message
         self._loop = asyncio.get_running_loop()
-        self._inbox, self._node, self._timer = [], None, None
-        self._is_stopped = False
+        self._inbox, self._is_stopped = [], False
 
     async def start(self, *_):
         await asyncio.sleep(START_SECONDS)
@@ -88,6 +87,15 @@ class VirtualNode:
         self._inbox.append(json.loads(line))
         self._loop.call_later(HOP_SECONDS, self._step)
         return True
+
+
+class VirtualNode(VirtualProcess):
+    """Runs a program that ``load_program`` has returned."""
+
+    def __init__(self, program, name, log, on_message, on_error):
+        super().__init__(name, on_message)
+        self.fail, self._program = on_error, program
+        self._node, self._timer = None, None
 
     def _print(self, message, *_, **__):
         if isinstance(message, dict) and message["body"] is not None:
