@@ -1,6 +1,6 @@
 // A member of the ring, with its role, term, timer and votes.
 
-const roleText = (state) => (state.state === "up" ? state.role || "starting" : state.state || "not started");
+const roleText = (state) => (state.state === "up" ? state.role || "starting" : state.state || "not seen yet");
 
 // Return the votes of an election in progress: a candidate's tally, or whom a member has voted for.
 function ballotOf(lanes, lane, state) {

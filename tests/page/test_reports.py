@@ -81,7 +81,8 @@ def test_the_story_is_text_and_the_labels_of_unanswered_requests_do_not_collide(
     page = show(render(document(record, Path("run"))))
     expect(page.locator("#story")).to_contain_text("<b>n1</b> is cut off")
     boxes = page.evaluate(LABELS.replace(".fault-label", "#wrong rect + text"))
-    expect(page.locator(".op.wrong")).to_have_count(1)
+    expect(page.locator(".op.named")).to_have_count(1)
+    expect(page.locator(".op.wrong")).to_have_count(0)  # no check has named a wrong answer
     assert len(boxes) > 10
     assert all(a[2] != b[2] or a[1] <= b[0] or b[1] <= a[0] for a, b in combinations(boxes, 2))
 

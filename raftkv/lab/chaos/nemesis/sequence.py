@@ -381,7 +381,7 @@ class FaultSequence:
             return  # they might not be back in time
         kill = Kill(targets.named(*nodes))
         if await self._log.inject("kill-step", "kill", kill, self._random, hold):
-            self._log.reached["voters restarted"] += len(nodes)
+            self._log.reached["nodes restarted"] += len(nodes)
 
     # ---------------------------------------------------------------- waiting
 

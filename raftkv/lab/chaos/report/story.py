@@ -240,4 +240,4 @@ def step_lines(record: Record) -> Iterator[str]:
     if further := steps[MAX_STEPS:]:
         names.append(f"and {len(further)} more")
     if names:
-        yield f"The failure happened during these steps of the sequence: {', '.join(names)}."
+        yield f"These steps of the sequence ran during the story: {', '.join(names)}."
