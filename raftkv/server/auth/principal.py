@@ -4,8 +4,8 @@ The API layer sets them once, and every service call made for the request sees t
 lease calls that locks and elections make internally.
 """
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 from contextvars import ContextVar
 
 from raftkv.server.state.auth.store import ANONYMOUS, Principal
@@ -27,21 +27,11 @@ def address() -> str:
     return _address.get()
 
 
-@contextmanager
-def with_client_address(address: str) -> Iterator[None]:
+def with_client_address(address: str) -> AbstractContextManager[object]:
     """Set the client address for the duration of the block."""
-    before = _address.set(address)
-    try:
-        yield
-    finally:
-        _address.reset(before)
+    return _address.set(address)
 
 
-@contextmanager
-def acting_as(who: Caller) -> Iterator[None]:
+def acting_as(who: Caller) -> AbstractContextManager[object]:
     """Run the block, and the tasks that it starts, as the principal that ``caller`` returns."""
-    before = _caller.set(who)
-    try:
-        yield
-    finally:
-        _caller.reset(before)
+    return _caller.set(who)
