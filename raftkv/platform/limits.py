@@ -18,6 +18,9 @@ MAX_SELECT_SOCKETS = 512
 MAX_ADDRESS_SPACE_BYTES = 1 << 47
 """Upper end of the search for the lowest memory limit that the system accepts."""
 
+REUSED_BLOCK_BYTES = 8 << 20
+"""glibc keeps up to twice this much free memory after ``reuse_freed_memory``."""
+
 NOBODY = 65534
 
 
@@ -48,6 +51,15 @@ def memory_limit() -> float:
         return math.inf
     soft, _ = resource.getrlimit(resource.RLIMIT_AS)
     return math.inf if soft == resource.RLIM_INFINITY else soft
+
+
+def reuse_freed_memory() -> None:
+    """Keep glibc from returning the buffers of each large message to the system, and faulting them in again.
+
+    That takes half the time of a read of 1 MB. glibc raises its thresholds when a large block is freed; see
+    ``M_MMAP_THRESHOLD`` in mallopt(3).
+    """
+    bytes(REUSED_BLOCK_BYTES)
 
 
 def release_memory() -> None:
