@@ -8,24 +8,10 @@ from typing import Any
 from raftkv.lab.checkers.bank import check_bank
 from raftkv.lab.checkers.counter import check_counter
 from raftkv.lab.checkers.elle.check import Isolation, at_level, find_anomalies
-from raftkv.lab.checkers.elle.levels import (
-    LEVELS,
-    SERIALIZABLE,
-    STRICT,
-    Level,
-    level_named,
-    ruled_out,
-)
+from raftkv.lab.checkers.elle.levels import LEVELS, SERIALIZABLE, STRICT, Level, level_named, ruled_out
 from raftkv.lab.checkers.elle.transactions import APPEND, WRITE
 from raftkv.lab.checkers.formats.reader import make_model
-from raftkv.lab.checkers.formats.records import (
-    BANK,
-    COUNTER,
-    LIST_APPEND,
-    SET,
-    TRANSACTIONAL,
-    Records,
-)
+from raftkv.lab.checkers.formats.records import BANK, COUNTER, LIST_APPEND, SET, TRANSACTIONAL, Records
 from raftkv.lab.checkers.history import HistoryError, Operation, returned
 from raftkv.lab.checkers.linearizability.check import MAX_STEPS, STEPS_PER_OPERATION, check
 from raftkv.lab.checkers.report import CheckOptions

@@ -6,24 +6,11 @@ from typing import NamedTuple
 from raftkv.lab.checkers.certificate import CERTIFIED_MODELS, Certificate, find_certificate
 from raftkv.lab.checkers.elle.check import at_level
 from raftkv.lab.checkers.elle.explanations import CycleAnomaly
-from raftkv.lab.checkers.elle.levels import (
-    ruled_out,
-)
-from raftkv.lab.checkers.formats.records import (
-    COUNTER,
-    LIST_APPEND,
-    TRANSACTIONAL,
-    Records,
-)
+from raftkv.lab.checkers.elle.levels import ruled_out
+from raftkv.lab.checkers.formats.records import COUNTER, LIST_APPEND, TRANSACTIONAL, Records
 from raftkv.lab.checkers.history import NEVER, HistoryError, Operation, Outcome, returned, unanswered
 from raftkv.lab.checkers.linearizability.models import Mutex
-from raftkv.lab.checkers.prefixes import (
-    PREFIX_MODELS,
-    Prefix,
-    refusing,
-    search_prefixes,
-    suspects_of,
-)
+from raftkv.lab.checkers.prefixes import PREFIX_MODELS, Prefix, refusing, search_prefixes, suspects_of
 from raftkv.lab.checkers.record_checks import check_records, claimed_level, isolation_of, write_verb
 from raftkv.lab.checkers.report import CheckOptions
 from raftkv.lab.checkers.verdict import Anomaly, Validity, Verdict

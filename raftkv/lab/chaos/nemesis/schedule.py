@@ -30,7 +30,7 @@ SEQUENCE_GRACE = 1.8
 """A sequence's last step is broken off after this multiple of the sequence's time."""
 
 ROUND_SECONDS = 20.0
-"""The time in which a round reaches every kind. A second opening sequence does not take it from the run."""
+"""About the time that a round needs for all kinds. The opening's second sequence leaves it that much."""
 
 HEALTHY_SHARE = 0.05
 """The share of a minute, or of a shorter run, in which a system with a leader is busy and has all nodes."""
