@@ -290,6 +290,13 @@ def test_the_page_shows_transactions_in_words(check, tmp_path):
     assert drawn == ["append 1 to x, at n1", "read y [], at n3", "read x [], at n2"]
 
 
+def test_the_finding_on_registers_names_the_key_of_the_wrong_answer(check):
+    record = check(
+        "cas-register", [call(1, 1, "write", 1), call(1, 2, "write", 2), call(2, 3, "read", result=1)]
+    )
+    assert record.findings[0].verdict.reason.startswith("the replies for key k are not linearizable")
+
+
 def test_a_history_without_a_read_is_not_said_to_need_more_steps(check):
     reasons = check("list-append", [txn(1, 1, ("append", "k", 1))]).reasons
     assert reasons[-1].endswith("nothing to check: no read succeeded")
