@@ -70,6 +70,7 @@ KNOWN = {
     "0.9.7": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
     "0.9.8": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
     "0.10.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
+    "0.11.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
 }
 *_, LATEST = RELEASES
 

@@ -4,6 +4,7 @@ A writer fills an empty directory; only the released code runs it. A reader retu
 directory as JSON. What it returned under the released code is stored beside the files, as ``content.json``.
 """
 
+import csv
 import dataclasses
 import json
 import re
@@ -735,6 +736,46 @@ def read_kit(directory):
     return {"exit code": done.returncode, "score": done.stderr.decode().splitlines()[-1].partition(";")[0]}
 
 
+def write_generated_page(directory):
+    run(directory, "learn", "start", 2)
+    run(directory, "learn", "report")
+
+
+def read_generated_page(directory):
+    """The page is replaced as long as it has its recorded checksum."""
+    page = directory / "learn-report.md"
+    released = page.read_bytes()
+    page.write_bytes(b"mine\n" + released)
+    run(directory, "learn", "report", exit_codes=(2,))
+    page.write_bytes(released)
+    run(directory, "learn", "start", 3)
+    run(directory, "learn", "report")
+    return {"replaced": page.read_bytes() != released}
+
+
+def write_decisions(directory):
+    """A class of three, with a teacher's points, a comment alone, and points for a missing answer."""
+    from raftkv.classroom.exercise import lessons
+
+    for student, number in (("anna", 2), ("bert", 2), ("cleo", 3)):
+        (directory / "class" / student).mkdir(parents=True)
+        shutil.copyfile(
+            lessons()[number].solution, directory / "class" / student / f"{lessons()[number].name}.py"
+        )
+    rows = [
+        "student,exercise,points,comment",
+        'anna,2,2.5,"Late, by a day."',
+        "bert,2,,Well done.",
+        "cleo,2,1,",
+    ]
+    (directory / "decisions.csv").write_text("\n".join(rows) + "\n", encoding="utf-8")
+
+
+def read_decisions(directory):
+    table = run(directory, "grade", "class", "--exercise", 2, "--salt", "s", "--decisions", "decisions.csv")
+    return {row["student"]: row["points"] for row in csv.DictReader(table.splitlines())}
+
+
 KINDS = {
     "data-directory": (write_data_directory, read_data_directory),
     "backup": (write_backup, read_backup),
@@ -764,4 +805,6 @@ KINDS = {
     "course": (write_course, read_course),
     "reset-answers": (write_reset_answers, read_reset_answers),
     "kit": (write_kit, read_kit),
+    "generated-page": (write_generated_page, read_generated_page),
+    "decisions": (write_decisions, read_decisions),
 }

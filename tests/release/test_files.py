@@ -39,6 +39,7 @@ UNCHANGED = {
     "0.9.7": tuple(files.KINDS),
     "0.9.8": tuple(files.KINDS.keys() - {"local-cluster", "restored-cluster", *MOVES}),
     "0.10.0": tuple(files.KINDS.keys() - {"chaos-run", "chaos-story"}),
+    "0.11.0": tuple(files.KINDS.keys() - {"chaos-run", "chaos-story", "decisions", "generated-page"}),
 }
 """Kinds of files that have the format of the release before. Only ``--long`` reads both."""
 
