@@ -14,6 +14,7 @@ PACKAGES = {
     "firefox-esr": ("firefox-esr", "firefox"),
     "git": ("git",),
     "haproxy": ("haproxy", "/usr/sbin/haproxy"),
+    "openssl": ("openssl",),
     "postgresql": ("pg_ctlcluster", "initdb"),
     "prometheus": ("prometheus",),
     "redis-server": ("redis-server", "valkey-server"),

@@ -85,6 +85,7 @@ class BlockingCluster:
                 self._flags,
                 chaos=True,
                 core=self._core,
+                for_test=True,
             )
             self._cluster.up()
         except BaseException:

@@ -1,27 +1,27 @@
 """Generation of a CA and of the certificates that it signs, for labs, classes and tests.
 
-Keys use the P-256 curve, which every client supports. This module needs the ``cryptography`` package, which
-comes with the ``certs`` extra.
+New keys use the P-256 curve, which every client supports. This module needs the ``cryptography`` package,
+which comes with the ``certs`` extra.
 """
 
 import os
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from ipaddress import ip_address
+from itertools import count
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftkv.errors import ConfigError
-from raftkv.platform import files
 from raftkv.platform.console import pip_install
+from raftkv.platform.generated import GeneratedFiles
 from raftkv.tls.contexts import utc_now
 
 try:
     from cryptography import x509
     from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
     from cryptography.hazmat.primitives import hashes, serialization
-    from cryptography.hazmat.primitives.asymmetric import ec
+    from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
     from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 except ImportError as error:
     raise ConfigError(
@@ -36,20 +36,15 @@ Use = x509.ObjectIdentifier
 SERVER: Final = ExtendedKeyUsageOID.SERVER_AUTH
 CLIENT: Final = ExtendedKeyUsageOID.CLIENT_AUTH
 
-_FIRST_EXTENSIONS: Final = (
-    x509.SubjectKeyIdentifier,
-    x509.AuthorityKeyIdentifier,
-    x509.BasicConstraints,
-    x509.KeyUsage,
-)
-"""How the extensions of raftkv's certificates begin. The order differs from that of other tools."""
+Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey | ed25519.Ed25519PrivateKey | ed448.Ed448PrivateKey
+"""The kinds of key that TLS can use. A user's own CA may have any of them."""
 
 
 class Signed(NamedTuple):
     """A certificate and its private key."""
 
     certificate: x509.Certificate
-    key: ec.EllipticCurvePrivateKey
+    key: Key
 
     @property
     def hosts(self) -> list[str]:
@@ -61,7 +56,7 @@ class Signed(NamedTuple):
         return [str(name.value) for name in names]
 
 
-def authority(name: str, key: ec.EllipticCurvePrivateKey | None = None) -> Signed:
+def authority(name: str, key: Key | None = None) -> Signed:
     """Return a new self-signed CA. Reuse ``key`` if it is given."""
     key = key or ec.generate_private_key(ec.SECP256R1())
     builder = _builder(name, key, None, utc_now() + timedelta(days=AUTHORITY_DAYS))
@@ -77,7 +72,7 @@ def signed(
     signer: Signed | None,
     *,
     end: datetime,
-    key: ec.EllipticCurvePrivateKey | None = None,
+    key: Key | None = None,
 ) -> Signed:
     """Issue a certificate for ``name`` and ``hosts`` that expires at ``end``.
 
@@ -103,11 +98,8 @@ def is_signed_by(certificate: x509.Certificate, issuer: x509.Certificate) -> boo
     return True
 
 
-def _builder(
-    name: str, key: ec.EllipticCurvePrivateKey, signer: Signed | None, end: datetime
-) -> x509.CertificateBuilder:
+def _builder(name: str, key: Key, signer: Signed | None, end: datetime) -> x509.CertificateBuilder:
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
-    signing = key if signer is None else signer.key
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
@@ -117,14 +109,22 @@ def _builder(
         .not_valid_before(min(utc_now(), end) - SKEW)
         .not_valid_after(end)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
-        .add_extension(
-            x509.AuthorityKeyIdentifier.from_issuer_public_key(signing.public_key()), critical=False
-        )
+        .add_extension(_authority_key_id(key, signer), critical=False)
     )
 
 
-def _sign(builder: x509.CertificateBuilder, key: ec.EllipticCurvePrivateKey, signer: Signed | None) -> Signed:
-    return Signed(builder.sign(key if signer is None else signer.key, hashes.SHA256()), key)
+def _authority_key_id(key: Key, signer: Signed | None) -> x509.AuthorityKeyIdentifier:
+    """Return the ID by which TLS finds the issuer. A user's own CA may have chosen it in any way."""
+    for extension in signer.certificate.extensions if signer else ():
+        if isinstance(extension.value, x509.SubjectKeyIdentifier):
+            return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(extension.value)
+    return x509.AuthorityKeyIdentifier.from_issuer_public_key((signer.key if signer else key).public_key())
+
+
+def _sign(builder: x509.CertificateBuilder, key: Key, signer: Signed | None) -> Signed:
+    signing = key if signer is None else signer.key
+    has_own_hash = isinstance(signing, ed25519.Ed25519PrivateKey | ed448.Ed448PrivateKey)
+    return Signed(builder.sign(signing, None if has_own_hash else hashes.SHA256()), key)
 
 
 def _usage(*, signs: bool) -> x509.KeyUsage:
@@ -156,67 +156,54 @@ def paths_of(directory: Path, name: str) -> tuple[Path, Path]:
     return directory / f"{name}.pem", directory / f"{name}-key.pem"
 
 
-def is_generated(path: Path) -> bool:
-    """Return whether a file holds a certificate that ``save`` wrote, and nothing else.
-
-    Neither the subject nor the issuer can tell, because raftkv also signs with a user's own CA.
-    """
-    found = certificates_in(path)
-    if not found or path.read_bytes().split() != found[0].public_bytes(serialization.Encoding.PEM).split():
-        return False
-    kinds = tuple(type(extension.value) for extension in found[0].extensions)
-    return kinds[: len(_FIRST_EXTENSIONS)] == _FIRST_EXTENSIONS and len(found[0].subject) == 1
-
-
-def save(directory: Path, name: str, made: Signed) -> str:
-    """Write a certificate, and return its path. Write its key too, for the owner alone, unless that exists.
+def save(generated: GeneratedFiles, issued: Mapping[str, Signed]) -> None:
+    """Write certificates by name, and their keys unless these exist. Raises ConfigError or OSError.
 
     A key cannot be made again, so none is ever replaced: the caller must have signed the existing one.
     """
-    certificate, key = paths_of(directory, name)
-    encoded = made.key.private_bytes(
-        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-    )
-    if not os.path.lexists(key):
-        files.write_atomically(key, encoded, 0o600)
-    files.write_atomically(certificate, made.certificate.public_bytes(serialization.Encoding.PEM), 0o644)
-    return str(certificate)
+    keys, certificates = {}, {}
+    for name, made in issued.items():
+        certificate, key = paths_of(generated.directory, name)
+        certificates[certificate.name] = made.certificate.public_bytes(serialization.Encoding.PEM)
+        if not os.path.lexists(key):
+            keys[key.name] = made.key.private_bytes(
+                serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+            )
+    generated.write(keys | certificates, private=keys)
 
 
 def load(directory: Path, name: str) -> Signed | None:
-    """Load the files that ``save`` wrote, or return None if they are missing.
-
-    Raises ConfigError if invalid.
-    """
+    """Load a certificate and its key, or return None if one is missing. Raises ConfigError or OSError."""
     certificate, key = paths_of(directory, name)
-    if not (certificate.exists() and key.exists()):
+    if not (certificate.exists() and key.exists() and (found := load_key(key))):
         return None
-    try:
-        found = serialization.load_pem_private_key(key.read_bytes(), None)
-        made = x509.load_pem_x509_certificate(certificate.read_bytes())
-    except (OSError, ValueError, TypeError) as error:
-        raise ConfigError(f"{certificate}, {key}: {error}; move them away to generate new ones") from error
-    if not isinstance(found, ec.EllipticCurvePrivateKey):
+    if not (chain := certificates_in(certificate)):
         raise ConfigError(
-            f"{certificate}, {key}: not generated by raftkv; move them away to generate new ones"
+            f"{certificate} is not a certificate in PEM format; move it away to generate a new one"
         )
-    if found.public_key() != made.public_key():
+    if found.public_key() != chain[0].public_key():
         raise ConfigError(
             f"{key} is not the key of {certificate}; bring back the matching file, "
             f"or move both away to generate new ones"
         )
-    return Signed(made, found)
+    return Signed(chain[0], found)
 
 
-def load_key(path: Path) -> ec.EllipticCurvePrivateKey | None:
-    """Load a key that ``save`` wrote, or return None if there is none. Raises ConfigError or OSError."""
+def load_key(path: Path) -> Key | None:
+    """Load a private key, or return None if there is none. Raises ConfigError or OSError."""
     if not os.path.lexists(path):
         return None
-    with suppress(ValueError, TypeError):
+    try:
         found = serialization.load_pem_private_key(path.read_bytes(), None)
-        if isinstance(found, ec.EllipticCurvePrivateKey):
-            return found
-    raise ConfigError(f"{path}: not generated by raftkv; move it away to generate a new one")
+    except TypeError:
+        raise ConfigError(f"{path} is encrypted; put a copy without a passphrase in its place") from None
+    except ValueError, UnsupportedAlgorithm:
+        found = None
+    if not isinstance(found, Key):
+        raise ConfigError(
+            f"{path} is not an EC, RSA or EdDSA key in PEM format; move it away to generate a new one"
+        )
+    return found
 
 
 def certificates_in(path: Path) -> list[x509.Certificate]:
@@ -230,17 +217,21 @@ def certificates_in(path: Path) -> list[x509.Certificate]:
 def self_signed(directory: Path, hosts: Sequence[str], years: int) -> tuple[str, str]:
     """Return the paths of a member's self-signed certificate and key, generating them if necessary.
 
-    An existing certificate is replaced if it has expired or does not cover ``hosts``. Raises ConfigError or
-    OSError.
+    An existing certificate is replaced if it has expired or does not cover ``hosts``. If raftkv has no record
+    of it, the new one gets another name, so that the member still starts. Raises ConfigError or OSError.
     """
     for part in (*reversed(directory.parents), directory):  # parents=True would not apply the mode to parents
         part.mkdir(mode=0o700, exist_ok=True)
-    found = load(directory, "cert")
-    is_good = found is not None and found.certificate.not_valid_after_utc > utc_now()
-    certificate, key = paths_of(directory, "cert")
-    if found is None or not is_good or not {*hosts} <= {*found.hosts}:
-        if os.path.lexists(certificate) and not is_generated(certificate):
-            raise ConfigError(f"{certificate}: not generated by raftkv; move it away to generate a new one")
-        end = utc_now() + timedelta(days=365 * years)
-        save(directory, "cert", signed("raftkv", hosts, [SERVER, CLIENT], None, end=end, key=load_key(key)))
+    generated = GeneratedFiles(directory)
+    for number in count():
+        name = f"cert{number or ''}"
+        certificate, key = paths_of(directory, name)
+        found = load(directory, name)
+        if found and found.certificate.not_valid_after_utc > utc_now() and {*hosts} <= {*found.hosts}:
+            break
+        if not generated.is_users(certificate.name):
+            end = utc_now() + timedelta(days=365 * years)
+            made = signed("raftkv", hosts, [SERVER, CLIENT], None, end=end, key=load_key(key))
+            save(generated, {name: made})
+            break
     return str(certificate), str(key)

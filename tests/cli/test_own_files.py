@@ -1,6 +1,8 @@
 """No command destroys a user's file. The tables here cover every subcommand, and every option with a path."""
 
+import re
 import shlex
+import shutil
 import sys
 from pathlib import Path
 
@@ -9,8 +11,11 @@ import pytest
 from raftkv.classroom.exercise import lessons
 from raftkv.cli.exits import Exit
 from raftkv.cli.parser import build_parser, walk
+from raftkv.lab.cluster import LocalCluster, free_ports, layout
+from raftkv.lab.cluster.layout import nearest_root
 from tests.cli.command import Here, must
 from tests.release.test_files import extract
+from tests.tls.openssl import make_authority
 
 OWN = b"my own notes\n"
 HISTORY = """\
@@ -169,6 +174,45 @@ def test_a_users_content_under_the_names_that_a_command_wrote_survives_it(here, 
         assert [path for path, data in edit.items() if path.read_bytes() != data] == []
 
 
+@pytest.mark.extra
+@pytest.mark.parametrize(("line", "before"), [one for one in WRITERS if re.match("certs|up", one.id)])
+def test_a_users_certificates_under_the_names_that_a_command_wrote_survive_it(here, line, before):
+    written = [path for path in write_once(here, line, before) if path.suffix == ".pem"]
+    originals = {path: path.read_bytes() for path in written}
+    assert len(originals) == 10
+    for certificate in [path for path in written if not path.stem.endswith("-key")]:
+        own = {path: path.read_bytes() for path in make_authority(certificate.parent, certificate.stem)}
+        if line.startswith("certs"):
+            here(*shlex.split(line))
+        else:
+            shutil.copytree(here.directory / "cluster", here.directory / certificate.stem)
+            must(here, "clean", "--yes", "--data", certificate.stem)
+            own = {
+                here.directory / certificate.stem / "certs" / path.name: data for path, data in own.items()
+            }
+        assert {path: path.read_bytes() for path in own} == own
+        for path, data in originals.items():
+            path.write_bytes(data)
+
+
+@pytest.mark.parametrize(
+    ("line", "change"),
+    [
+        ("certs --renew", "certs --client alice"),
+        ("learn report", "learn start 2"),
+    ],
+)
+def test_a_hard_link_to_a_generated_file_keeps_its_content(here, line, change):
+    links = {path.with_name(f"my {path.name}"): path for path in write_once(here, line, ())}
+    for link, path in links.items():
+        link.hardlink_to(path)
+    before = {link: link.read_bytes() for link in links}
+    must(here, *change.split())
+    must(here, *line.split())
+    assert {link: link.read_bytes() for link in links} == before
+    assert any(path.read_bytes() != before[link] for link, path in links.items())
+
+
 @pytest.mark.parametrize("line", ["learn report", "learn show --scenario write", "certs --renew"])
 def test_a_command_replaces_its_unchanged_output_also_after_git_on_windows(here, line):
     for path in write_once(here, line, ()):
@@ -182,8 +226,10 @@ def test_a_command_replaces_its_unchanged_output_also_after_git_on_windows(here,
 def test_a_named_output_is_no_input(here, option):
     for name in ("node.py", "input"):
         Path(here.directory, name).write_bytes(OWN)
+    Path(here.directory, "hard link").hardlink_to(here.directory / "input")
+    Path(here.directory, "symbolic link").symlink_to("input")
     reads = {"test": ["--bin"], "chaos": ["--node"], "learn": ["--node"]}.get(option.split()[0], [])
-    for output in ("node.py", "input"):
+    for output in ("node.py", "input", "hard link", "symbolic link"):
         done = here(*option.split(), output, *reads, "input")
         assert done.returncode == Exit.USAGE and "could overwrite" in done.stderr
         assert Path(here.directory, output).read_bytes() == OWN
@@ -215,19 +261,72 @@ def test_reset_keeps_every_version_of_an_answer(here):
 
 
 @pytest.mark.e2e
+@pytest.mark.extra
 @pytest.mark.parametrize("flags", [[], ["--tmp"]], ids=["clean", "temporary"])
 def test_deleting_a_member_or_a_cluster_leaves_the_users_files(here, flags, monkeypatch):
     monkeypatch.setattr("tempfile.tempdir", str(here.directory))
-    must(here, "up", "--ports", "auto", "--tls", *flags)
+    up = ["up", "--ports", "auto", "--tls", *flags]
+    must(here, *up)
     root = here.root.resolve()
     own = {
         root / name
-        for name in ("notes", "n1/backup.db", "n2/data/backup.db", "n3/backup.db", "certs/mine.pem")
+        for name in ("notes", "n1/backup.db", "n2/data/backup.db", "n3/data/backup.db", "certs/mine.pem")
     }
     for path in own:
         path.write_bytes(OWN)
+    own |= {*make_authority(root / "certs", "course-ca"), root / "certs/old-root.pem"}
+    (root / "certs/old-root.pem").hardlink_to(root / "certs/root.pem")
     must(here, "remove", "n3")
+    must(here, "add")
     done = here("down")
     done = done if flags else here("clean", "--yes")
-    assert f"left {root / 'n1/backup.db'} in place" in done.stderr
-    assert files_in(root).keys() == own
+    assert set(re.findall("left (.*) in place", done.stderr)) == set(map(str, own))
+    # Git must go on ignoring the user's private key.
+    notes = set() if flags else {root / layout.GITIGNORE, root / layout.CLEANED}
+    assert files_in(root).keys() == own | notes
+    must(here, *up)
+    assert own < files_in(root).keys() or flags
+    assert not (root / layout.CLEANED).exists()
+
+
+@pytest.fixture
+def cleaned(here):
+    """The command after ``clean`` has left a user's file in a member's directory."""
+    LocalCluster.open_or_create(here.root, 1, free_ports(2))
+    (here.root / "n1/data").mkdir(parents=True)
+    (here.root / "n1/notes").write_bytes(OWN)
+    must(here, "clean", "--yes")
+    return here
+
+
+@pytest.mark.parametrize("name", ["n1/log", "n1/data/member/wal/0.wal", "chaos-token"])
+def test_up_takes_over_no_file_in_a_cleaned_directory(cleaned, name):
+    (cleaned.root / name).parent.mkdir(parents=True, exist_ok=True)
+    (cleaned.root / name).write_bytes(OWN)
+    before = files_in(cleaned.root)
+    done = cleaned(*UP.split())
+    assert done.returncode == Exit.USAGE and "move it away" in done.stderr
+    assert files_in(cleaned.root) == before
+
+
+def test_a_cleaned_directory_is_no_cluster_of_a_parent(cleaned):
+    (cleaned.directory / "below").mkdir()
+    assert nearest_root({}, cleaned.directory / "below") == cleaned.directory / "below/.raftkv"
+
+
+@pytest.mark.e2e
+def test_a_restore_into_a_cleaned_directory_keeps_the_users_files_also_if_it_fails(cleaned):
+    must(cleaned, *UP.split())
+    must(cleaned, "put", "k", "v")
+    must(cleaned, "snapshot", "save", ".raftkv/n1/data/backup.db")
+    (cleaned.root / "n2").mkdir()
+    (cleaned.root / "n2/log").write_bytes(OWN)
+    assert "n2/log" in cleaned("add").stderr and (cleaned.root / "n2/log").read_bytes() == OWN
+    must(cleaned, "down")
+    must(cleaned, "clean", "--yes")
+    before = files_in(cleaned.root)
+    assert "backup.db" in cleaned(*UP.split(), "--restore", ".raftkv/n1/data/backup.db").stderr
+    assert files_in(cleaned.root) == before
+    (cleaned.root / "n1/data/backup.db").rename(cleaned.root / "backup.db")
+    must(cleaned, *UP.split(), "--restore", ".raftkv/backup.db")
+    assert must(cleaned, "get", "k") == "k\nv\n"

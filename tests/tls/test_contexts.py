@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftkv.errors import ConfigError
+from raftkv.platform.generated import RECORD_FILE
 from raftkv.server.config import Config
 from raftkv.tls import generate, suites
 from raftkv.tls.contexts import Files, client_context, expiry_warning, server_context
@@ -134,6 +135,17 @@ def test_self_signed_certificate_is_kept_while_it_is_valid(tmp_path: Path) -> No
         0o600,
     ]
     server_context(Files(*made))
+
+
+def test_self_signed_certificate_without_a_record_is_used_but_never_replaced(tmp_path):
+    first = generate.self_signed(tmp_path, ["127.0.0.1"], 1)
+    (tmp_path / RECORD_FILE).unlink()  # as in a data directory of 0.11.0
+    before = [Path(path).read_text() for path in first]
+    assert generate.self_signed(tmp_path, ["127.0.0.1"], 1) == first
+    second = generate.self_signed(tmp_path, ["localhost"], 1)
+    assert second != first and generate.self_signed(tmp_path, ["n1.lab"], 1) == second
+    assert [Path(path).read_text() for path in first] == before
+    server_context(Files(*second))
 
 
 CERTIFICATE = {"cert_file": "c", "key_file": "k"}

@@ -7,12 +7,14 @@ each client.
 
 import os
 import socket
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from datetime import timedelta
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftkv.errors import ConfigError
+from raftkv.platform import console
+from raftkv.platform.generated import RECORD_FILE, GeneratedFiles
 from raftkv.tls import generate
 from raftkv.tls.contexts import utc_now
 
@@ -35,6 +37,19 @@ class CertificateRequest(NamedTuple):
     uses: Sequence[generate.Use]
 
 
+class Blocked(NamedTuple):
+    """A certificate that is due, and cannot be issued.
+
+    ``missing_key`` is its CA's key, if that is away. ``other_hosts`` are those that only the old one has.
+    """
+
+    file: str
+    reason: str
+    missing_key: str
+    in_the_way: Sequence[str]
+    other_hosts: Sequence[str]
+
+
 def make(
     directory: Path,
     hosts: Sequence[str],
@@ -44,6 +59,7 @@ def make(
     renews: bool = False,
     leeway: int = 0,
     required: Collection[str] | None = None,
+    warn: Callable[[str], None] = lambda _: None,
 ) -> list[str]:
     """Create the missing certificates and return their paths. Raises ConfigError or OSError.
 
@@ -53,74 +69,98 @@ def make(
 
     Nothing is written if a CA must sign and its key is away, or if a user's own file is in the way. A caller
     that only starts a server names the certificates that are ``required`` for that. These obstacles are then
-    errors only if one of those is missing or has expired.
+    errors only if one of those is missing or has expired. If one is about to expire, ``warn`` is told.
     """
+    generated, now = GeneratedFiles(directory), utc_now()
     authorities = {file: _authority(directory, file) for file in CA_NAMES}
     issued = {
         file: authority
         for file, authority in authorities.items()
         if authority and not (directory / f"{file}.pem").exists()
     }
-    now, blocked, keys_away = utc_now(), [], set()
+    blocked: list[Blocked] = []
+    expiring: list[Blocked] = []
     for request in _requests(hosts, clients):
         old = generate.load(directory, request.file)
-        reason = _why_due(directory, request, old, leeway)
-        if not (reason or renews):
+        is_users = generated.is_users(f"{request.file}.pem")
+        # A user's own certificate need not be valid for this machine.
+        wanted = [host for host in request.hosts if host in hosts or not is_users]
+        reason = _why_due(directory, request.file, wanted, old, leeway) or ("renewal" if renews else "")
+        if not reason:
             continue
-        is_valid = old is not None and old.certificate.not_valid_after_utc > now
-        is_needed = required is None or (request.file in required and not is_valid)
-        if obstacle := _file_in_the_way(directory, request):
-            if is_needed:
-                raise ConfigError(
-                    f"no certificate was written: {request.file}.pem must be issued "
-                    f"({reason or 'renewal'}), but {obstacle}\n"
-                    f"move {request.file}.pem and {request.file}-key.pem away, or choose another directory"
-                )
-        elif signer := authorities[request.signer]:
-            names = list(dict.fromkeys((*(old.hosts if old else ()), *request.hosts)))
+        signer, in_the_way = authorities[request.signer], _files_in_the_way(generated, request.file)
+        other_hosts = [host for host in (old.hosts if old else ()) if host not in request.hosts]
+        if signer and not in_the_way:
             key = generate.load_key(generate.paths_of(directory, request.file)[1])
+            names, end = [*request.hosts, *other_hosts], now + timedelta(days=days)
             issued[request.file] = generate.signed(
-                request.name, names, request.uses, signer, end=now + timedelta(days=days), key=key
+                request.name, names, request.uses, signer, end=end, key=key
             )
-        elif is_needed:
-            blocked.append(f"{request.file}.pem ({reason or 'renewal'})")
-            keys_away.add(str(directory / f"{request.signer}-key.pem"))
+            continue
+        missing_key = "" if signer else str(generate.paths_of(directory, request.signer)[1])
+        failure = Blocked(request.file, reason, missing_key, in_the_way, other_hosts if is_users else [])
+        time_left = old.certificate.not_valid_after_utc - now if old else timedelta()
+        if required is None or (request.file in required and time_left <= timedelta()):
+            blocked.append(failure)
+        elif request.file in required and time_left < timedelta(days=leeway):
+            expiring.append(failure)
     if blocked:
-        raise ConfigError(
-            f"a CA's key is needed to sign {', '.join(blocked)}\n"
-            f"no certificate was written; bring back {' and '.join(sorted(keys_away))}, "
-            f"and run the command again"
+        raise ConfigError(f"no certificate was written, because {_explain(directory, blocked)}")
+    if expiring:
+        warn(_explain(directory, expiring))
+    if issued:
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        generate.save(generated, issued)
+    return [str(generate.paths_of(directory, file)[0]) for file in issued]
+
+
+def _files_in_the_way(generated: GeneratedFiles, file: str) -> list[str]:
+    """Return the files that issuing a certificate would destroy or misuse."""
+    certificate, key = generate.paths_of(generated.directory, file)
+    names = list(filter(generated.is_users, (certificate.name, RECORD_FILE)))
+    is_new = certificate.name in names or not certificate.exists()
+    if is_new and file not in MEMBER_FILES and os.path.lexists(key):
+        names.append(key.name)  # a client's old certificate may have been revoked, so its key is not reused
+    return names
+
+
+def _explain(directory: Path, blocked: Sequence[Blocked]) -> str:
+    """Say why these certificates are due, and give all steps after which they can be issued."""
+    lines = ["raftkv cannot issue " + ", ".join(f"{one.file}.pem ({one.reason})" for one in blocked)]
+    if keys := sorted({one.missing_key for one in blocked} - {""}):
+        lines.append(f"signing needs a CA's key: bring back {' and '.join(keys)}")
+    if names := dict.fromkeys(name for one in blocked for name in one.in_the_way):
+        lines.append(
+            f"raftkv replaces only the certificates that it has recorded as its own, and gives a client's "
+            f"new one a new key: move {', '.join(names)} out of {directory}"
         )
-    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    return [generate.save(directory, file, one) for file, one in issued.items()]
-
-
-def _file_in_the_way(directory: Path, request: CertificateRequest) -> str:
-    """Return which file issuing a certificate would destroy or misuse, or ""."""
-    certificate, key = generate.paths_of(directory, request.file)
-    if os.path.lexists(certificate):
-        is_generated = generate.is_generated(certificate)
-        return "" if is_generated else f"{certificate} was not generated by raftkv, or has been changed"
-    if os.path.lexists(key) and request.file not in MEMBER_FILES:  # its certificate may have been revoked
-        return f"{key} exists, and a client's new certificate needs a new key"
-    return ""
+    if hosts := dict.fromkeys(host for one in blocked for host in one.other_hosts):
+        lines.append(f"to keep their other hosts, give certs: --host {console.quote(','.join(hosts))}")
+    return "\n".join([*lines, "then run the command again"])
 
 
 def remove(directory: Path) -> None:
-    """Delete the certificates that raftkv has generated, with their keys."""
-    for certificate in filter(generate.is_generated, sorted(directory.glob("*.pem"))):
-        generate.paths_of(directory, certificate.stem)[1].unlink(missing_ok=True)
-        certificate.unlink()
+    """Delete the certificates and keys that raftkv has generated, except those that a user's file needs."""
+    generated = GeneratedFiles(directory)
+    pairs = {
+        file: [path.name for path in generate.paths_of(directory, file)]
+        for file in {name.removesuffix(".pem").removesuffix("-key") for name in generated.recorded}
+    }
+    kept = {file for file, names in pairs.items() if any(map(generated.is_users, names))}
+    kept |= set(map(signer_of, kept.intersection(MEMBER_FILES)))  # or the next cluster would not trust them
+    generated.remove(name for file in pairs.keys() - kept for name in pairs[file])
 
 
-def _why_due(directory: Path, request: CertificateRequest, old: generate.Signed | None, leeway: int) -> str:
-    """Return why a certificate must be issued, or "" if the ``old`` one will do."""
+def _why_due(
+    directory: Path, file: str, hosts: Sequence[str], old: generate.Signed | None, leeway: int
+) -> str:
+    """Return why a certificate for ``hosts`` must be issued, or "" if the ``old`` one will do."""
     if old is None:
-        certificate, key = generate.paths_of(directory, request.file)
+        certificate, key = generate.paths_of(directory, file)
         return f"its {key.name} is missing" if certificate.exists() else "new"
     if old.certificate.not_valid_after_utc < utc_now() + timedelta(days=leeway):
         return f"valid only until {old.certificate.not_valid_after_utc.date()}"
-    lacking = [host for host in request.hosts if host not in old.hosts]
+    lacking = [host for host in hosts if host not in old.hosts]
     return f"it lacks the host {lacking[0]}" if lacking else ""
 
 

@@ -126,6 +126,7 @@ class LocalCluster:
         any_ports: bool = False,
         settings: Mapping[str, str] | None = None,
         backup: Path | None = None,
+        for_test: bool = False,
     ) -> LocalCluster:
         """Open the cluster in ``root``, or create one there, without starting it.
 
@@ -134,7 +135,7 @@ class LocalCluster:
         ``temporary``, the data lives in a temporary directory and ``down`` deletes it. With ``tls``, a new
         cluster uses TLS with generated certificates. ``core`` runs on the members in ``core_on``, or on all.
         ``settings`` has new values for flags of ``raftkv serve``, by name. With ``backup``, the cluster
-        must be new, and gets the content of that file.
+        must be new, and gets the content of that file. ``for_test`` is as in ``Layout``.
 
         Raises ``WrongArguments`` if an existing cluster does not match the arguments, ``ClusterRunning`` if
         ``chaos``, ``core`` or a setting would change while a member is running, and ``UnknownMember`` for an
@@ -149,7 +150,7 @@ class LocalCluster:
             if any_ports:
                 layout = layout.with_ports(free_ports(len(layout.ports)))
             link = str(root.absolute()) if temporary else ""
-            layout = layout._replace(chaos=bool(chaos), temporary=link)
+            layout = layout._replace(chaos=bool(chaos), temporary=link, for_test=for_test)
             layout = creation.with_core(layout, core, core_on)
             layout = layout.with_tls() if tls else layout
             layout = creation.create_from_backup(layout, backup, say) if backup else creation.create(layout)
@@ -186,6 +187,7 @@ class LocalCluster:
             lost = self._without_data(stopped)
             if lost and not (keep_majority and self._diagnose().has_majority):
                 raise self._failure(lost)
+            self._make_certificates()
             started: list[MemberPlace] = []
             try:
                 for member in stopped:
@@ -217,7 +219,7 @@ class LocalCluster:
                 settings = server.plan(port, flags)
                 if server.process() is None:
                     started.append(API_SERVER)
-                    server.start(self.layout, settings)
+                    server.start(self.layout, settings, self._say)
                     self._say(f"started {API_SERVER}, waiting until it is ready")
                 elif not server.kubeconfig.exists():
                     server.write_kubeconfig(settings)
@@ -302,8 +304,7 @@ class LocalCluster:
             is_forced = parse_switch(flags.get("force-new-cluster", ""))
             if is_forced:
                 self._check_no_majority_beside(member)
-            if self.layout.tls:
-                layouts.make_certificates(self.layout)  # if this fails, the member must keep running
+            self._make_certificates()  # if this fails, the member must keep running
             self._stop_members([member])
             if pid := serving_pid(self.layout, member):
                 raise PortsInUse(f"{member.name} was started by hand, as pid {pid}; stop that process first")
@@ -371,6 +372,8 @@ class LocalCluster:
                 client, peer = free_ports(2)
                 member = member._replace(client_port=client, peer_port=peer)
             creation.check_ports([member], lambda: "stop that process, or choose other ports with --ports")
+            layouts.check_unused(before.own_paths(member))
+            self._make_certificates()
             membership = self._membership(before.members)
             try:
                 member_id = membership.add_learner(member)
@@ -486,7 +489,7 @@ class LocalCluster:
         link = Path(self.layout.temporary)
         if self.layout.temporary and link.is_symlink() and link.resolve() == root:
             link.unlink()
-        left = removal.left_over(self.layout)
+        left = removal.release_directory(self.layout)
         # A user's link keeps its target, since ``up`` would take a broken link for a missing disk.
         is_needed = self._is_behind_link and not self.layout.temporary
         if self.layout.made_folder and not is_needed:
@@ -554,6 +557,10 @@ class LocalCluster:
             paused=process is not None and process.is_stopped(),
         )
 
+    def _make_certificates(self) -> None:
+        if self.layout.tls:
+            layouts.make_certificates(self.layout, self._say)
+
     def _start(self, member: MemberPlace, flags: Sequence[str] = ()) -> None:
         """Start a member's process and record it, after rotating a large log. Does not wait for it."""
         directory = self.layout.folder(member)
@@ -568,8 +575,6 @@ class LocalCluster:
         if log.exists() and log.stat().st_size > _MAX_LOG_BYTES:
             log.replace(log.with_name("log.1"))
         self.layout.log_start_file(member).write_text(str(launcher.tail(log, 0).end), encoding="ascii")
-        if self.layout.tls:
-            layouts.make_certificates(self.layout)
         command = [*member_command(self.layout, member), *flags]  # the last value of a flag counts
         environment = launcher.environment(os.environ)
         if self.layout.chaos:

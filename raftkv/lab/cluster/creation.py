@@ -1,6 +1,5 @@
 """Creating a local cluster's directory, and checking an existing cluster against the options of ``up``."""
 
-import shutil
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
@@ -12,6 +11,7 @@ from raftkv.lab.cluster.lock import exclusive
 from raftkv.lab.cluster.ports import is_free
 from raftkv.platform.signals import uninterrupted
 from raftkv.text.values import counted
+lazy from raftkv.lab.cluster.removal import remove_member
 lazy from raftkv.lab.cluster.restoring import LoadedBackup
 lazy from raftkv.lab.cores.loader import core_named
 lazy from raftkv.raft import Part
@@ -33,6 +33,7 @@ def create(layout: Layout) -> Layout:
     with exclusive(layout.root):
         if not (layout.root / layouts.MARKER).exists():
             layouts.save(layout)
+            layouts.remove_note(layout.root, layouts.CLEANED)
         return layouts.load(layout.root)
 
 
@@ -59,6 +60,7 @@ def create_from_backup(layout: Layout, path: Path, say: Callable[[str], None]) -
             with uninterrupted():
                 _discard(layout)
             raise
+        layouts.remove_note(layout.root, layouts.CLEANED)
     say(backup.summary())
     return layout
 
@@ -76,10 +78,10 @@ def _discard(layout: Layout) -> None:
     """Delete what a failed restore has written. The caller holds the cluster's lock."""
     for name in (layouts.MARKER, layouts.MARKER_DRAFT):
         (layout.root / name).unlink(missing_ok=True)
-    for directory in filter(Path.exists, map(layout.folder, layout.members)):
-        shutil.rmtree(directory)
+    for member in layout.members:
+        remove_member(layout, member)
     if layout.made_folder:
-        layouts.remove_gitignore(layout.root)
+        layouts.remove_note(layout.root, layouts.GITIGNORE)
     (layout.root / layouts.LOCK).unlink()
     if layout.temporary:
         Path(layout.temporary).unlink()

@@ -14,6 +14,7 @@ import base64
 import http.client
 import json
 import os
+import re
 import ssl
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
@@ -31,12 +32,20 @@ from raftkv.lab.cluster.errors import (
     WrongArguments,
     command_hint,
 )
-from raftkv.lab.cluster.layout import API_SERVER, CERTIFICATE_DAYS, HOST, RENEW_WITHIN_DAYS, Layout
+from raftkv.lab.cluster.layout import (
+    API_SERVER,
+    CERTIFICATE_DAYS,
+    HOST,
+    RENEW_WITHIN_DAYS,
+    Layout,
+    check_unused,
+)
 from raftkv.platform import files
 from raftkv.platform.processes import ProcessTree, start, wait_until
 lazy from raftkv.lab.cluster import certs, launcher
 lazy from raftkv.lab.cluster.ports import is_free, owner
 lazy from raftkv.lab.cluster.removal import remove_if_empty
+lazy from raftkv.platform.generated import GeneratedFiles
 lazy from raftkv.platform.signals import uninterrupted
 
 DEFAULT_PORT = 6443
@@ -75,18 +84,6 @@ class Settings(NamedTuple):
         return f"https://{HOST}:{self.port}"
 
 
-def _kubeconfig(url: str, authority: str, token: str) -> dict[str, object]:
-    """Return a kubeconfig that refers to no other file."""
-    return {
-        "apiVersion": "v1",
-        "kind": "Config",
-        "clusters": [{"name": "raftkv", "cluster": {"server": url, "certificate-authority-data": authority}}],
-        "users": [{"name": "raftkv-admin", "user": {"token": token}}],
-        "contexts": [{"name": "raftkv", "context": {"cluster": "raftkv", "user": "raftkv-admin"}}],
-        "current-context": "raftkv",
-    }
-
-
 class ApiServer:
     """The API server of the cluster in ``root``. Hold the cluster's lock to start, stop or remove it."""
 
@@ -99,6 +96,7 @@ class ApiServer:
         self._settings = self.directory / "settings.json"
         self._process_file = self.directory / "process.json"
         self._tokens = self.directory / "tokens.csv"
+        self._state_files = (self._tokens, self.log, self._previous_log, self._process_file, self._settings)
 
     def settings(self) -> Settings | None:
         """Return the settings of the last start, or None if there was none or they cannot be read."""
@@ -130,8 +128,10 @@ class ApiServer:
         _program()  # fails early if it is not installed
         from raftkv.lab.cluster import certs  # noqa: F401, PLC0415 - fails early if cryptography is missing
 
-        if os.path.lexists(self.directory) and not self._is_ours():
-            raise NotOurs(f"raftkv did not create {self.directory} and needs that path; move it away")
+        if self.directory.is_symlink() or not self.directory.is_dir():
+            check_unused([self.directory])
+        elif not self._is_ours():  # `clean` may have left it, with a user's files
+            check_unused(self._state_files)
         last = last or Settings(DEFAULT_PORT, secrets.token_hex(16), ())
         port = port or last.port
         if not is_free(port):
@@ -140,14 +140,14 @@ class ApiServer:
                 f"stop that process, or choose another port with --secure-port"
             )
         settings = Settings(port, last.token, tuple(flags))
-        if self._kubeconfig_is_changed() and not self._kubeconfig_works_with(settings):
+        if self._generated().is_users(self.kubeconfig.name) and not self._kubeconfig_works_with(settings):
             raise NotOurs(
-                f"{self.kubeconfig} has been changed, and lacks the address or the credentials of this "
-                "start; move it away to get a new one"
+                f"{self.kubeconfig} lacks the port or the credentials of this start, and may have changes "
+                "of yours; move it away to get a new one"
             )
         return settings
 
-    def start(self, layout: Layout, settings: Settings) -> None:
+    def start(self, layout: Layout, settings: Settings, warn: Callable[[str], None]) -> None:
         """Write the API server's files and start it, without waiting for it."""
         with uninterrupted():
             self.directory.mkdir(mode=0o700, exist_ok=True)
@@ -159,6 +159,7 @@ class ApiServer:
             days=CERTIFICATE_DAYS,
             leeway=RENEW_WITHIN_DAYS,
             required=("server", _SIGNING_KEY),
+            warn=warn,
         )
         files.write_atomically(self._tokens, f"{settings.token},admin,admin,system:masters\n".encode())
         self.write_kubeconfig(settings)
@@ -227,37 +228,35 @@ class ApiServer:
         if self._certs.is_dir() and not self._certs.is_symlink():
             certs.remove(self._certs)
             remove_if_empty(self._certs)
-        if not self._kubeconfig_is_changed():
-            self.kubeconfig.unlink(missing_ok=True)
-        for file in (self._tokens, self.log, self._previous_log, self._process_file, self._settings):
+        self._generated().remove([self.kubeconfig.name])
+        for file in self._state_files:
             file.unlink(missing_ok=True)
         remove_if_empty(self.directory)
 
     def write_kubeconfig(self, settings: Settings) -> None:
-        """Write the kubeconfig, unless a user has changed it. It is JSON, which is valid YAML."""
-        if not self._kubeconfig_is_changed():
-            authority = base64.b64encode((self._certs / "ca.pem").read_bytes()).decode("ascii")
-            config = _kubeconfig(settings.url, authority, settings.token)
-            files.write_atomically(self.kubeconfig, json.dumps(config, indent=2).encode() + b"\n")
+        """Write a kubeconfig that refers to no other file, unless the user has one. JSON is valid YAML."""
+        authority = base64.b64encode((self._certs / "ca.pem").read_bytes()).decode("ascii")
+        cluster = {"server": settings.url, "certificate-authority-data": authority}
+        config = {
+            "apiVersion": "v1",
+            "kind": "Config",
+            "clusters": [{"name": "raftkv", "cluster": cluster}],
+            "users": [{"name": "raftkv-admin", "user": {"token": settings.token}}],
+            "contexts": [{"name": "raftkv", "context": {"cluster": "raftkv", "user": "raftkv-admin"}}],
+            "current-context": "raftkv",
+        }
+        generated, name = self._generated(), self.kubeconfig.name
+        if not generated.is_users(name):
+            generated.write({name: json.dumps(config, indent=2).encode() + b"\n"}, private=[name])
 
-    def _kubeconfig_is_changed(self) -> bool:
-        """Return whether the kubeconfig has more than ``_kubeconfig`` gives, as after ``kubectl config``."""
-        try:
-            config = json.loads(self.kubeconfig.read_bytes())
-            cluster, token = config["clusters"][0]["cluster"], config["users"][0]["user"]["token"]
-            return bool(
-                config != _kubeconfig(cluster["server"], cluster["certificate-authority-data"], token)
-            )
-        except FileNotFoundError:
-            return False
-        except ValueError, LookupError, TypeError:
-            return True
+    def _generated(self) -> GeneratedFiles:
+        return GeneratedFiles(self.directory)
 
     def _kubeconfig_works_with(self, settings: Settings) -> bool:
-        """Return whether the kubeconfig has this address and token, and the CA will stay the same."""
+        """Return whether the kubeconfig has this port and token, and the CA will stay the same."""
         content = self.kubeconfig.read_bytes()
-        has_settings = settings.url.encode() in content and settings.token.encode() in content
-        return has_settings and (self._certs / "ca.pem").exists()
+        has_settings = re.search(rb":%d\b" % settings.port, content) and settings.token.encode() in content
+        return bool(has_settings) and (self._certs / "ca.pem").exists()
 
     def _is_ours(self) -> bool:
         return not self.directory.is_symlink() and self._settings.is_file()

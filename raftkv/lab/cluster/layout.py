@@ -3,7 +3,7 @@
 import json
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -14,13 +14,20 @@ from raftkv.lab.cluster.errors import NoCluster, NotOurs, UnknownMember, WrongAr
 from raftkv.platform import files, require_unix
 from raftkv.tls.trust import Tls
 lazy from raftkv.lab.cluster import certs
+lazy from raftkv.server.datadir.layout import DRAFT, MEMBER, OLD_MEMBER_PREFIX
 
 DEFAULT_FOLDER = ".raftkv"
 MARKER = "raftkv-cluster.json"
 MARKER_DRAFT = f"{MARKER}.new"
+CLEANED = "raftkv-cleaned.txt"
+"""Takes the marker's place if ``clean`` leaves a user's files, so that ``up`` knows the directory again."""
 LOCK = "lock"
 GITIGNORE = ".gitignore"
-GITIGNORE_CONTENT = b"# Created by raftkv: this directory holds logs and private keys.\n*\n"
+NOTES = {
+    GITIGNORE: b"# Created by raftkv: this directory holds logs and private keys.\n*\n",
+    CLEANED: b"raftkv has deleted its cluster here, and left your files. `up` can use the directory again.\n",
+}
+"""Files that raftkv writes with a fixed text. One with another text is the user's."""
 TOKEN = "chaos-token"  # noqa: S105 - a file's name
 CERTS = "certs"
 API_SERVER = "kube-apiserver"
@@ -85,7 +92,7 @@ class Layout(NamedTuple):
     once a member has been added or removed. ``temporary`` is the path of the link to a temporary cluster,
     which ``down`` deletes along with the data; it is "" for a permanent cluster. ``tls`` enables TLS for
     peers and clients. ``have_run`` names the members that must have data, because they have responded
-    once or were restored.
+    once or were restored. ``for_test`` marks the cluster of a test, which no command of the user means.
     """
 
     root: Path
@@ -100,6 +107,7 @@ class Layout(NamedTuple):
     temporary: str = ""
     tls: bool = False
     have_run: frozenset[str] = frozenset()
+    for_test: bool = False
 
     def folder(self, member: MemberPlace) -> Path:
         """Return the directory that holds all of a member's files."""
@@ -155,11 +163,14 @@ class Layout(NamedTuple):
         """Return the file that identifies the member's process."""
         return self.folder(member) / "process.json"
 
-    def small_files(self, member: MemberPlace) -> list[Path]:
-        """Return every file that raftkv may have written into the member's directory, besides its data."""
+    def own_paths(self, member: MemberPlace) -> list[Path]:
+        """Return the files that raftkv may write for a member, and the directories of data that it has."""
         log, process = self.log(member), self.process_file(member)
         marks = (self.answered_file(member), self.failure_file(member), self.log_start_file(member))
-        return [*marks, log, log.with_suffix(".1"), process, process.with_suffix(".new")]
+        data = self.data(member)
+        patterns = (MEMBER, DRAFT, f"{OLD_MEMBER_PREFIX}*", f"{MOVE_PREFIX}local-*")
+        directories = [path for pattern in patterns for path in data.glob(f"{pattern}/")]
+        return [*marks, log, log.with_suffix(".1"), process, process.with_suffix(".new"), *directories]
 
     def core_of(self, member: MemberPlace) -> str:
         """Return the core that a member runs, or "" for the built-in one."""
@@ -240,8 +251,9 @@ def nearest_root(environ: Mapping[str, str], cwd: Path) -> Path:
 
 
 def root_above(cwd: Path) -> Path | None:
-    """Return the nearest ``.raftkv`` in the parents of a directory, whoever owns it."""
-    return next(filter(os.path.isdir, (parent / DEFAULT_FOLDER for parent in cwd.parents)), None)
+    """Return the nearest ``.raftkv`` in the parents of a directory, whoever owns it, unless it is cleaned."""
+    roots = filter(os.path.isdir, (parent / DEFAULT_FOLDER for parent in cwd.parents))
+    return next((root for root in roots if not has_note(root, CLEANED)), None)
 
 
 def members_with_data(root: Path) -> Layout | None:
@@ -330,11 +342,11 @@ def is_token_private(layout: Layout) -> bool:
     return files.is_own(status) and files.is_private(status)
 
 
-def make_certificates(layout: Layout) -> None:
+def make_certificates(layout: Layout, warn: Callable[[str], None]) -> None:
     """Create missing certificates, and renew those that expire within ``RENEW_WITHIN_DAYS``.
 
     Raises ``ConfigError`` if the package ``cryptography`` is not installed, or if the members lack a
-    valid certificate and its CA's key is away.
+    valid certificate and it cannot be issued. ``warn`` is told if that will soon be so.
     """
     certs.make(
         layout.certs,
@@ -343,6 +355,7 @@ def make_certificates(layout: Layout) -> None:
         days=CERTIFICATE_DAYS,
         leeway=RENEW_WITHIN_DAYS,
         required=certs.MEMBER_FILES,
+        warn=warn,
     )
 
 
@@ -378,11 +391,13 @@ def link_to(folder: Path, link: Path) -> None:
 
 
 def make_directory(layout: Layout) -> None:
-    """Create the cluster's directory, or accept an empty one. Raises ``NotOurs`` otherwise."""
+    """Create the cluster's directory, or accept one that is empty or cleaned. Raises ``NotOurs``."""
     root = layout.root
     if root.exists() and not root.is_dir():
         raise NotOurs(f"{root} is not a directory; choose another path with --data")
-    if root.is_dir() and any(
+    if has_note(root, CLEANED):
+        check_unused([layout.token_file, *(path for one in layout.members for path in layout.own_paths(one))])
+    elif root.is_dir() and any(
         path.name != LOCK and not files.is_left_by_system(path.name) for path in root.iterdir()
     ):
         message = (
@@ -399,14 +414,32 @@ def make_directory(layout: Layout) -> None:
     is_new = not root.exists()
     root.mkdir(mode=0o700, parents=True, exist_ok=True)
     if is_new and root.name == DEFAULT_FOLDER:
-        (root / GITIGNORE).write_bytes(GITIGNORE_CONTENT)
+        write_note(root, GITIGNORE)
 
 
-def remove_gitignore(root: Path) -> None:
-    """Delete the ``.gitignore`` that ``make_directory`` has written. One with other content is the user's."""
-    with suppress(OSError):  # there is none, or it is not a file that raftkv can have written
-        if (root / GITIGNORE).read_bytes() == GITIGNORE_CONTENT:
-            (root / GITIGNORE).unlink()
+def check_unused(paths: Iterable[Path]) -> None:
+    """Raise ``NotOurs`` if one of these paths exists, which raftkv is about to use for the first time."""
+    for path in filter(os.path.lexists, paths):
+        raise NotOurs(f"raftkv did not create {path} and needs that path; move it away")
+
+
+def write_note(root: Path, name: str) -> None:
+    """Write one of ``NOTES``, unless a file has its name."""
+    if not os.path.lexists(root / name):
+        files.write_atomically(root / name, NOTES[name], 0o666)
+
+
+def has_note(root: Path, name: str) -> bool:
+    """Return whether a directory has a file that ``write_note`` has written."""
+    with suppress(OSError):
+        return name in NOTES and (root / name).read_bytes() == NOTES[name]
+    return False
+
+
+def remove_note(root: Path, name: str) -> None:
+    """Delete a file that ``write_note`` has written."""
+    if has_note(root, name):
+        (root / name).unlink()
 
 
 def save(layout: Layout) -> None:
@@ -423,6 +456,7 @@ def save(layout: Layout) -> None:
         "temporary": layout.temporary,
         "tls": layout.tls,
         "have_run": sorted(layout.have_run),
+        "for_test": layout.for_test,
         "members": [
             {name: value for name, value in member._asdict().items() if name != "certs"}
             for member in layout.members
@@ -464,6 +498,7 @@ def load(root: Path) -> Layout:
             core_on=tuple(str(name) for name in content.get("core_on", ())),
             changed=bool(content.get("changed", False)),
             temporary=_link_if_temporary(root, str(content.get("temporary", ""))),
+            for_test=bool(content.get("for_test", False)),
         )
         have_run = content["have_run"] if "have_run" in content else _infer_have_run(found)
         found = found._replace(have_run=frozenset(map(str, have_run)))

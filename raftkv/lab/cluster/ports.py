@@ -5,10 +5,11 @@ import os
 import socket
 from collections import deque
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from random import SystemRandom
 
-from raftkv.lab.cluster.layout import DEFAULT_PORTS, HOST
+from raftkv.lab.cluster.errors import LocalError
+from raftkv.lab.cluster.layout import DEFAULT_PORTS, HOST, load
 from raftkv.lab.cluster.processes import running_clusters
 from raftkv.platform.network import reuse_address
 from raftkv.platform.processes import command_line, is_port_closing, port_holder, wait_until
@@ -120,6 +121,18 @@ def turn_to_start(ports: Sequence[int], seconds: float) -> Iterator[None]:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as lock:
         wait_until(is_our_turn, seconds)
         yield
+
+
+def ports_of_own_cluster(port: int) -> tuple[int, ...]:
+    """Return all ports of this user's running cluster to which ``port`` belongs, or () if there is none."""
+    running = running_clusters()
+    holder = running.get(port_holder(port) or 0)
+    for root in set(running.values()):
+        with suppress(LocalError):  # it has been deleted just now
+            ports = load(root).ports
+            if port in ports and (root == holder or not is_listening(port)):  # that one member may be down
+                return ports
+    return ()
 
 
 def owner(port: int) -> str:

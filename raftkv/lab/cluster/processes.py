@@ -6,6 +6,8 @@ from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
 
+from raftkv.lab.cluster import layout
+from raftkv.lab.cluster.errors import LocalError
 from raftkv.lab.cluster.layout import MARKER
 from raftkv.platform import files
 from raftkv.platform.processes import MARK_PREFIX, Process, command_line, command_lines, wait_until
@@ -40,12 +42,15 @@ def load(path: Path) -> Process | None:
 
 
 def running_clusters() -> dict[int, Path]:
-    """Return the directories of this user's running local clusters, by the pids of their members."""
+    """Return the directories of this user's running local clusters, by the pids of their members.
+
+    The clusters of tests are left out.
+    """
     found = {}
     for pid, command in command_lines().items():
         root = Path(_directory_in(command)).parent
-        with suppress(OSError):
-            if root.is_absolute() and files.is_own((root / MARKER).stat()):
+        with suppress(OSError, LocalError):
+            if root.is_absolute() and files.is_own((root / MARKER).stat()) and not layout.load(root).for_test:
                 found[pid] = root
     return found
 

@@ -1,17 +1,26 @@
-"""Deleting the files of a local cluster, or of one member. A user's own files beside them stay."""
+"""Deleting the files of a local cluster, or of one member. A user's own files beside them stay.
+
+A member's data and log change all the time, so they have no checksum. The marker is their record: it lists a
+member only if none of that member's paths existed before.
+"""
 
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
 from raftkv.lab.cluster.errors import NotOurs
-from raftkv.lab.cluster.layout import MARKER, MOVE_PREFIX, Layout, MemberPlace, remove_gitignore
+from raftkv.lab.cluster.layout import (
+    CLEANED,
+    GITIGNORE,
+    MARKER,
+    Layout,
+    MemberPlace,
+    has_note,
+    remove_note,
+    write_note,
+)
 from raftkv.platform.files import DESKTOP_FILES
-from raftkv.server.datadir.layout import DRAFT, MEMBER, OLD_MEMBER_PREFIX
 lazy from raftkv.lab.cluster import certs
-
-_DATA = (f"{MEMBER}/", f"{DRAFT}/", f"{OLD_MEMBER_PREFIX}*/", f"{MOVE_PREFIX}local-*/")
-"""The directories that raftkv creates in a member's data directory."""
 
 
 def remove_member(layout: Layout, member: MemberPlace) -> None:
@@ -19,15 +28,13 @@ def remove_member(layout: Layout, member: MemberPlace) -> None:
     directory, data = layout.folder(member), layout.data(member)
     if directory.is_symlink():
         return
-    for file in layout.small_files(member):
-        file.unlink(missing_ok=True)
     if data.is_symlink():
         data.unlink()
-    for path in [path for pattern in _DATA for path in data.glob(pattern)]:
-        if path.is_symlink():
-            path.unlink()
-        else:
+    for path in layout.own_paths(member):
+        if path.is_relative_to(data) and not path.is_symlink():
             shutil.rmtree(path)
+        else:
+            path.unlink(missing_ok=True)
     remove_if_empty(data)
     remove_if_empty(directory)
 
@@ -43,7 +50,16 @@ def remove_cluster(layout: Layout) -> None:
         remove_member(layout, member)
     (layout.root / MARKER).unlink()
     layout.token_file.unlink(missing_ok=True)
-    remove_gitignore(layout.root)
+
+
+def release_directory(layout: Layout) -> list[Path]:
+    """Return ``left_over``. If there are such files, git must still ignore them, and ``up`` accept them."""
+    left = left_over(layout)
+    if not left:
+        remove_note(layout.root, GITIGNORE)
+    elif not layout.temporary:
+        write_note(layout.root, CLEANED)
+    return left
 
 
 def left_over(layout: Layout) -> list[Path]:
@@ -55,7 +71,7 @@ def left_over(layout: Layout) -> list[Path]:
         for path in _entries(directory):
             yield from users_files(path) if path in own and not path.is_symlink() else [path]
 
-    return list(users_files(layout.root))
+    return [path for path in users_files(layout.root) if not has_note(path.parent, path.name)]
 
 
 def remove_if_empty(directory: Path) -> None:

@@ -30,7 +30,7 @@ class LoadedBackup:
     def write_members(self, layout: Layout) -> None:
         """Create every member's data directory. Raises ``StorageError``."""
         for member in layout.members:
-            layout.folder(member).mkdir(mode=0o700)
+            layout.folder(member).mkdir(mode=0o700, exist_ok=True)
             flags = {
                 "name": member.name,
                 "data_dir": str(layout.data(member)),

@@ -153,7 +153,7 @@ def test_tls_is_stored_and_applies_to_new_members(tmp_path: Path) -> None:
     words = member_command(layout, layout.members[0])
     assert words[words.index("--listen-peer-urls") + 1] == "https://127.0.0.1:2380"
     assert f"{layout.root}/certs/peer-ca.pem" in words
-    layouts.make_certificates(layout)
+    layouts.make_certificates(layout, pytest.fail)
     given = {word for word in words if word.startswith(str(layout.certs))}
     assert {Path(word).exists() for word in given} == {True}
 
