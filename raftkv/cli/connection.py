@@ -13,6 +13,7 @@ lazy import getpass
 
 from raftkv.cli.args import LEADER, OUTPUT_FORMATS, parse_seconds
 from raftkv.errors import ConfigError
+from raftkv.platform import console
 from raftkv.text.switches import parse_switch
 from raftkv.tls.trust import Tls
 lazy from raftkv.cli.names import current_leader
@@ -31,6 +32,7 @@ lazy from raftkv.lab.cluster.layout import (
     load,
     nearest_root,
 )
+lazy from raftkv.lab.cluster.ports import ports_of_own_cluster
 lazy from raftkv.lab.cluster.routing import default_search_seconds, serving_first
 lazy from raftkv.lab.cluster.serving import serving_pid
 
@@ -263,9 +265,12 @@ def refuse_empty_variables(arguments: argparse.Namespace, *others: str) -> None:
 
 
 def etcdctl_means_other(urls: list[str]) -> bool:
-    """Return whether ``ETCDCTL_ENDPOINTS`` is set, and names none of these URLs on this machine."""
-    named = os.environ.get("ETCDCTL_ENDPOINTS", "").replace(",", " ").split()
-    return bool(named) and {*map(_loopback_port, named)}.isdisjoint(map(_loopback_port, urls))
+    """Return whether ``ETCDCTL_ENDPOINTS`` is set, and names no member of the cluster at these URLs."""
+    named = {*map(_loopback_port, os.environ.get("ETCDCTL_ENDPOINTS", "").replace(",", " ").split())}
+    ports = {*map(_loopback_port, urls)}
+    if not named or named & ports:
+        return False
+    return not any(named.intersection(ports_of_own_cluster(port)) for port in ports if port)
 
 
 def _refusal(arguments: argparse.Namespace, urls: list[str], doubt: str) -> ConfigError:
@@ -385,20 +390,28 @@ def find_layout(arguments: argparse.Namespace) -> Layout | None:
         return None
 
 
-def refuse_other_endpoints(arguments: argparse.Namespace) -> None:
+def refuse_other_endpoints(arguments: argparse.Namespace, *, changes: bool = False) -> None:
     """Raise ConfigError if ``--endpoints`` names another cluster than the default local one.
 
-    This is for subcommands that choose their cluster by its directory, and so would ignore the flag.
+    This is for subcommands that choose their cluster by its directory, and so would ignore the flag. For one
+    that ``changes`` the cluster, ``RAFTKV_ENDPOINTS`` counts too.
     """
-    given = given_endpoints(arguments) if arguments.endpoint and not arguments.data else []
+    if (arguments.endpoint or changes) and (layout := layout_beside_other_endpoints(arguments)):
+        source = "--endpoints " if arguments.endpoint else "RAFTKV_ENDPOINTS="
+        shown = ",".join(given_endpoints(arguments)).rpartition("@")[2]  # without USER:PASSWORD
+        raise ConfigError(
+            f"{source}{shown} names no member of the local cluster, on which this subcommand would act; "
+            f"if you mean that one, add: --data {console.quote(str(layout.root))}"
+        )
+
+
+def layout_beside_other_endpoints(arguments: argparse.Namespace) -> Layout | None:
+    """Return the default local cluster, if endpoints are given and none of them is a member of it."""
+    given = [] if arguments.data else given_endpoints(arguments)
     layout = find_layout(arguments) if given else None
     if layout is None or any(is_member_name(one) or _loopback_port(one) in layout.ports for one in given):
-        return
-    shown = ",".join(given).rpartition("@")[2]  # without USER:PASSWORD
-    raise ConfigError(
-        f"--endpoints {shown} names no member of the local cluster in {layout.root}, on which this "
-        f"subcommand would act; choose a local cluster with --data DIR"
-    )
+        return None
+    return layout
 
 
 def _loopback_port(url: str) -> int | None:

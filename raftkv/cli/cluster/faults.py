@@ -34,7 +34,7 @@ def run(name: str, arguments: argparse.Namespace) -> int:
         "clock": _clock,
         "disk": _disk,
     }
-    cluster = open_cluster(arguments)
+    cluster = open_cluster(arguments, changes=True)
     return actions[name](cluster, cluster.faults(), arguments)
 
 

@@ -6,14 +6,15 @@ import shutil
 import sys
 from contextlib import redirect_stdout
 
-from raftkv.cli.cluster.lifecycle import requested_ports, wants_any_ports
+from raftkv.cli.cluster.lifecycle import check_start, requested_ports, wants_any_ports
 from raftkv.cli.cluster.view import ClusterStatus
-from raftkv.cli.connection import cluster_directory, refuse_empty_variables
+from raftkv.cli.connection import cluster_directory, is_inherited
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_json, print_stderr
 from raftkv.cli.progress import StatusLine
 from raftkv.lab.cluster import ClusterRunning, LocalCluster, WrongArguments
-from raftkv.lab.cluster.errors import PortsInUse, command_hints, listed
+from raftkv.lab.cluster.advice import commands_for
+from raftkv.lab.cluster.errors import PortsInUse
 from raftkv.lab.cluster.kube import ApiServer, find_program
 from raftkv.platform import console
 
@@ -31,7 +32,7 @@ def up(arguments: argparse.Namespace) -> int:
 
 
 def _up(arguments: argparse.Namespace) -> int:
-    refuse_empty_variables(arguments)
+    check_start(arguments)
     root, ports, port = cluster_directory(arguments), requested_ports(arguments), arguments.secure_port
     if port is not None and not 0 < port < 65536:
         raise WrongArguments(f"--secure-port {port}: expected a number from 1 to 65535")
@@ -51,14 +52,16 @@ def _up(arguments: argparse.Namespace) -> int:
             ports,
             say=print_stderr,
             note=StatusLine(),
-            chaos=True,
+            chaos=None if is_inherited(arguments) else True,
             any_ports=wants_any_ports(arguments),
         )
     except ClusterRunning:
         cluster = LocalCluster.open(root, print_stderr, StatusLine())
+    if not cluster.layout.chaos:
+        steps = commands_for(cluster.layout, [["down"], ["kube", "up"]])
         print_stderr(
-            "the members are running without --chaos, so network, clock and disk faults will not work; "
-            f"to enable them:{listed(command_hints('down', 'kube up'))}"
+            "the members run without --chaos, so network, clock and disk faults will not work; "
+            f"to enable them:{steps}"
         )
     started = cluster.up_with_api_server(port, arguments.flags)
     status = ClusterStatus(cluster, with_connectivity=False)

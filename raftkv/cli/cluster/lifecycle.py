@@ -8,6 +8,7 @@ import time
 from functools import partial
 from pathlib import Path
 
+from raftkv.cli.cluster.parser import describes_cluster
 from raftkv.cli.cluster.view import ClusterStatus, process_json
 from raftkv.cli.connection import (
     cluster_directory,
@@ -23,7 +24,7 @@ from raftkv.errors import ConfigError
 from raftkv.lab.cluster import Layout, LocalCluster
 from raftkv.lab.cluster.clients import Clients
 from raftkv.lab.cluster.errors import NoCluster, command_hint
-from raftkv.lab.cluster.layout import DEFAULT_FOLDER, DEFAULT_PORTS, parse_ports
+from raftkv.lab.cluster.layout import DEFAULT_FOLDER, DEFAULT_PORTS, MARKER, parse_ports
 from raftkv.platform import console
 lazy from raftkv.cli.cluster.settings import describe_settings, remembered_flags, warn_of_variables
 lazy from raftkv.cli.progress import StatusLine
@@ -43,7 +44,7 @@ def run(name: str, arguments: argparse.Namespace) -> int:
     if name == "up":
         return _up(cluster_directory(arguments), arguments)
     actions = {"down": _down, "ps": _ps, "status": _status, "clean": _clean}
-    return actions[name](open_cluster(arguments), arguments)
+    return actions[name](open_cluster(arguments, changes=name in ("down", "clean")), arguments)
 
 
 def requested_ports(arguments: argparse.Namespace) -> tuple[int, ...]:
@@ -76,13 +77,34 @@ def wants_any_ports(arguments: argparse.Namespace) -> bool:
 
 
 def _ports_option(arguments: argparse.Namespace) -> str:
+    if is_inherited(arguments):
+        return ""  # not even the variable moves a cluster that the user has not named
     return str(arguments.ports or os.environ.get("RAFTKV_PORTS", ""))
 
 
-def open_cluster(arguments: argparse.Namespace) -> LocalCluster:
-    """Open the local cluster, with progress messages on stderr. Raises NoCluster and ConfigError."""
+def check_start(arguments: argparse.Namespace) -> None:
+    """Raise ConfigError if ``up`` or ``kube up`` would change a cluster that the user may not mean."""
     refuse_empty_variables(arguments)
-    refuse_other_endpoints(arguments)
+    refuse_other_endpoints(arguments, changes=True)
+    if not is_inherited(arguments):
+        return
+    root = cluster_directory(arguments)
+    if describes_cluster(arguments) or not (root / MARKER).exists():
+        raise ConfigError(
+            f"nothing was started, because it is not clear which cluster you mean\n"
+            f"for the one of a parent directory, add: --data {console.quote(str(root))}\n"
+            f"for one in this directory, add: --data {DEFAULT_FOLDER}"
+        )
+    print_stderr(f"using the cluster in {root}; for one in this directory, add: --data {DEFAULT_FOLDER}")
+
+
+def open_cluster(arguments: argparse.Namespace, *, changes: bool = False) -> LocalCluster:
+    """Open the local cluster, with progress messages on stderr. Raises NoCluster and ConfigError.
+
+    ``changes`` marks a subcommand that does more than look at the cluster.
+    """
+    refuse_empty_variables(arguments)
+    refuse_other_endpoints(arguments, changes=changes)
     return LocalCluster.open(cluster_directory(arguments), print_stderr, StatusLine(), clients_of(arguments))
 
 
@@ -104,7 +126,7 @@ def report(arguments: argparse.Namespace, text: str, **fields: object) -> int:
 
 
 def _up(root: Path, arguments: argparse.Namespace) -> int:
-    refuse_empty_variables(arguments)
+    check_start(arguments)
     warn_of_variables()
     ports = requested_ports(arguments)
     if ports and arguments.size is None:
@@ -114,8 +136,6 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
         raise ConfigError(
             "--core-on selects the members that run a custom core, so it needs --core FILE:CLASS"
         )
-    if is_inherited(arguments):
-        print_stderr(f"using the cluster in {root}; for one in this directory, add: --data {DEFAULT_FOLDER}")
     cluster = LocalCluster.open_or_create(
         root,
         arguments.size,
@@ -131,18 +151,21 @@ def _up(root: Path, arguments: argparse.Namespace) -> int:
         settings=remembered_flags(arguments),
         backup=None if arguments.restore is None else Path(arguments.restore),
     )
+    was_running = not cluster.silent_members()
     started = cluster.up(keep_majority=True)
     status = ClusterStatus(cluster, with_connectivity=False)
     if arguments.json:
         print_json({"started": started, "page": _live_page_url(cluster), **status.as_json()})
         return Exit.OK
-    if not started:
+    if was_running:
         print_stderr("the cluster is already running; nothing was changed")
     status.print()
     for line in describe_settings(cluster.layout):
         print(line)
     if cluster.layout.temporary:
         print(f"the data is temporary and is deleted by: {command_hint('down')}")
+    if not was_running and len(started) < len(cluster.layout.members):
+        return Exit.OK  # the user is in the middle of an experiment, and has seen the examples
     print()
     title = "try (Zm9v and YmFy are foo and bar in base64):" if console.IS_POSIX else "try:"
     print(title, *_examples(cluster), f"open {_live_page_url(cluster)} in a browser", sep="\n  ")

@@ -20,7 +20,8 @@ TRANSFER_TIMEOUT_SECONDS = 5.0
 def run(name: str, arguments: argparse.Namespace) -> int:
     """Run the subcommand ``name`` and return its exit code."""
     actions = {"leader": _leader, "add": _add, "remove": _remove, "take_snapshot": _take_snapshot}
-    return actions[name](open_cluster(arguments), arguments)
+    changes = name != "leader" or bool(arguments.transfer)
+    return actions[name](open_cluster(arguments, changes=changes), arguments)
 
 
 def _leader(cluster: LocalCluster, arguments: argparse.Namespace) -> int:

@@ -128,6 +128,16 @@ def serve_flags(arguments: argparse.Namespace) -> dict[str, str]:
     }
 
 
+def describes_cluster(arguments: argparse.Namespace) -> bool:
+    """Return whether ``up`` or ``kube up`` was given any option besides ``--data`` and ``--json``."""
+    values = ("size", "ports", "chaos", "restore", "core", "core_on", "secure_port")
+    return (
+        any(getattr(arguments, name, None) is not None for name in values)
+        or any(getattr(arguments, name, False) for name in ("tmp", "tls", "flags"))
+        or bool(serve_flags(arguments))
+    )
+
+
 def _add_kube(subparsers: Any) -> None:
     details = "It needs the program kube-apiserver, in $KUBEBUILDER_ASSETS or on PATH."
     kube = nested(subparsers, "kube", "run a real Kubernetes API server on the local cluster", details)

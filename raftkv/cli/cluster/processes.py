@@ -27,7 +27,7 @@ def run(action: str, arguments: argparse.Namespace) -> int:
     """Run the subcommand ``action``. No member is touched unless all names are valid."""
     if action == "restart":
         warn_of_variables()
-    cluster = open_cluster(arguments)
+    cluster = open_cluster(arguments, changes=True)
     if action in ("restart", "resume") and LEADER in split_names(arguments.names):
         raise UnknownMember(
             f"{action} needs a name such as n1, because a leader that was killed or paused no longer leads; "

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from raftkv.cli.admin.flags import FLAGS
 from raftkv.cli.cluster.parser import serve_flags
-from raftkv.cli.connection import cluster_directory
+from raftkv.cli.connection import cluster_directory, is_inherited
 from raftkv.cli.output import print_stderr
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster import Layout, NoCluster
@@ -67,6 +67,11 @@ def remembered_flags(arguments: argparse.Namespace) -> dict[str, str]:
 def flags_for_one_start(arguments: argparse.Namespace, layout: Layout) -> dict[str, str]:
     """Return the flags of ``restart`` by name. Raises ConfigError."""
     given = serve_flags(arguments)
+    if given and is_inherited(arguments):
+        raise ConfigError(
+            "these flags would change the cluster of a parent directory; if you mean that one, "
+            f"add: --data {console.quote(str(cluster_directory(arguments)))}"
+        )
     own = {name: given.pop(name) for name in ONE_START_FLAGS if name in given}
     return own | _checked(given, layout.settings)
 

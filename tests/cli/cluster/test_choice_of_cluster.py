@@ -1,11 +1,15 @@
 """Which cluster a command reaches without ``--endpoints``, and when it refuses to choose."""
 
 import os
+import socket
 
 import pytest
 
 from raftkv.cli.exits import Exit
 from raftkv.lab.cluster import free_ports, layout
+from raftkv.lab.cluster.processes import running_clusters
+from raftkv.platform.processes import port_holder
+from raftkv.testing import BlockingCluster
 from tests.cli.command import Here, follow, must
 
 
@@ -74,6 +78,32 @@ def test_a_cluster_on_other_ports_is_a_doubt(tmp_path, usual, monkeypatch, *, ow
     monkeypatch.setattr("raftkv.lab.cluster.advice.running_clusters", lambda: own)
     monkeypatch.setattr("raftkv.lab.cluster.advice.port_holder", lambda port: holder)
     assert Here(tmp_path)("del", "k").returncode == (Exit.USAGE if is_refused else Exit.OK)
+
+
+@pytest.mark.e2e
+def test_etcdctls_variable_may_name_any_member(command, tmp_path_factory, monkeypatch):
+    must(command, "up", "--ports", "auto")
+    first, second, _ = layout.load(command.root).members
+    monkeypatch.setattr("raftkv.cli.connection.DEFAULT_PORTS", (first.client_port,))
+    monkeypatch.setattr("raftkv.lab.cluster.advice.doubt_about_usual_port", lambda root: "")  # other tests
+    elsewhere = Here(tmp_path_factory.mktemp("elsewhere"))
+    must(elsewhere, "put", "k", "v", ETCDCTL_ENDPOINTS=second.client_url)
+    assert elsewhere("put", "k", "v", ETCDCTL_ENDPOINTS="127.0.0.1:1").returncode == Exit.USAGE
+    must(command, "kill", "n1")
+    assert elsewhere("get", "k", ETCDCTL_ENDPOINTS=second.client_url).returncode == Exit.UNREACHABLE
+    with socket.create_server(("127.0.0.1", first.client_port)):
+        assert elsewhere("get", "k", ETCDCTL_ENDPOINTS=second.client_url).returncode == Exit.USAGE
+    revived = must(command, "up")
+    assert "n1" in revived and "curl" not in revived
+
+
+@pytest.mark.e2e
+def test_the_cluster_of_a_test_is_not_one_of_the_users(command):
+    must(command, "up", "-n", "1", "--ports", "auto", "--tmp")
+    with BlockingCluster(1) as cluster:
+        of_test = port_holder(int(cluster.urls[0].rpartition(":")[2]))
+        running = running_clusters()
+    assert of_test and of_test not in running and command.pids()["n1"] in running
 
 
 def test_data_without_a_marker_is_a_doubt(tmp_path, usual):

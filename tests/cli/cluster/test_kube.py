@@ -149,7 +149,7 @@ def test_timeout_leaves_members_that_were_already_running(command, monkeypatch):
     command("up", "--ports", ports_text(command.member_ports))
     before = command.pids()
     done = command(*command.up, "--", "--never-ready")
-    assert "running without --chaos" in done.stderr
+    assert "run without --chaos" in done.stderr
     assert "kube-apiserver is not ready after 0.1 s" in done.stderr
     assert command.pids() == before
     assert command.json("status")["api_server"]["pid"] is None
@@ -186,9 +186,35 @@ def test_a_changed_kubeconfig_and_the_users_files_stay(command):
     for path in own:
         path.write_text(changed)
     command.json("kube", "down")
-    assert "has been changed" in command("kube", "up", "--secure-port", first).stderr
+    assert "may have changes of yours" in command("kube", "up", "--secure-port", first).stderr
     command.json("kube", "up")
     command.json("down")
     assert command.json("clean", "--yes")["left"] == [str(kubeconfig.parent)]
     assert {path for path in kubeconfig.parent.rglob("*") if path.is_file()} == set(own)
     assert [path.read_text() for path in own] == [changed] * 3
+    assert str(kubeconfig) in command(*command.up).stderr
+    kubeconfig.unlink()
+    command.json(*command.up)
+
+
+@pytest.mark.parametrize("edit", [("127.0.0.1", "localhost"), ('"token": "', '"token": "x')], ids=str)
+def test_a_kubeconfig_with_another_address_or_token_is_the_users(command, edit):
+    command.json(*command.up)
+    kubeconfig = command.root / "kube-apiserver" / "kubeconfig"
+    changed = kubeconfig.read_text().replace(*edit)
+    kubeconfig.write_text(changed)
+    command.json("down")
+    command.json("kube", "up")
+    command.json("down")
+    command.json("clean", "--yes")
+    assert [path.read_text() for path in kubeconfig.parent.iterdir()] == [changed]
+
+
+def test_a_parents_cluster_is_started_without_chaos(command):
+    LocalCluster.open_or_create(command.root, 1, command.member_ports)
+    command.json(*command.up)
+    command.json("down")
+    LocalCluster.open_or_create(command.root, chaos=False)
+    done = Here(command.directory / "assets")("kube", "up", KUBEBUILDER_ASSETS=".")
+    assert done.returncode == Exit.OK and "without --chaos" in done.stderr
+    assert not LocalCluster.open(command.root).layout.chaos
