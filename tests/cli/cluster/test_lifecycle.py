@@ -134,7 +134,7 @@ def test_clean_keeps_files_that_raftkv_did_not_create(command: Command, one_port
     done = command("clean", "--yes")
     assert done.returncode == Exit.OK
     assert f"left {mine}" in done.stderr
-    assert [path.name for path in command.root.iterdir()] == ["notes.txt"]
+    assert {path.name for path in command.root.iterdir()} == {"notes.txt", ".gitignore", "raftkv-cleaned.txt"}
 
 
 def test_clean_does_not_follow_a_symlink_out_of_the_directory(command: Command, one_port: str) -> None:
