@@ -29,6 +29,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     """Run one subcommand and return its exit code."""
     words = list(sys.argv[1:] if argv is None else argv)
     prepare_streams()
+    # PYTHON_LAZY_IMPORTS=all would hide a wrong import in an answer, and make audit hooks import modules.
+    sys.set_lazy_imports("normal")
     # Treat SIGTERM like Ctrl-C, so that an interrupted subcommand cleans up.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     parser = build_parser(*words, as_json=_requests_json(words))

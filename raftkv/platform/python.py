@@ -30,11 +30,11 @@ def command(*arguments: str, first: Path | None = None) -> list[str]:
 
 
 def environment(environ: Mapping[str, str]) -> dict[str, str]:
-    """Return ``environ`` without the settings of Python that this process ignores, or that remove assertions.
+    """Return ``environ`` without the settings of Python that this process ignores, or that a child must.
 
-    A member and a grader need their assertions.
+    A member and a grader need their assertions. A grader also needs each import to happen where it stands.
     """
-    dropped = "PYTHON" if sys.flags.ignore_environment else "PYTHONOPTIMIZE"
+    dropped = "PYTHON" if sys.flags.ignore_environment else ("PYTHONOPTIMIZE", "PYTHON_LAZY_IMPORTS")
     return {name: value for name, value in environ.items() if not name.startswith(dropped)}
 
 
