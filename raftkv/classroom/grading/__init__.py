@@ -32,8 +32,10 @@ An exercise without cases (the quiz, or invariants to write) sends explicit quer
 ``submissions``   groups those files by owner, and picks the answer to each exercise
 ``matching``      matches owners to the students on a roster; ``gradescope_export`` names them first
 ``roster``        joins these into the students of a class, with warnings about files that are not graded
-``decisions``     reads the teacher's decisions, and lists the cases that need one
+``twists``        assigns the variants of exercise 14, and finds them again for a later roster
+``decisions``     reads the teacher's decisions; ``cases`` lists what still needs one
 ``gradebooks``    writes import files for Canvas and Moodle
+``returns``       writes the archive with which those sites hand back the feedback
 ``formats``       writes grades for Gradescope, JUnit, CSV and HTML (``class_page``)
 ``kit``           writes an autograder for Gradescope or GitHub Actions, which runs ``autograder``
 ``wheel``         archives raftkv itself, for a kit and for the site

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from raftkv.classroom.grading import formats
 from raftkv.classroom.grading.judge import Grade, grade
-from raftkv.classroom.grading.roster import Student, file_warnings, read_class
+from raftkv.classroom.grading.roster import Decision, Student, file_warnings, read_class
 from raftkv.classroom.project.results import Result
 from raftkv.errors import ConfigError
 from raftkv.platform import python
@@ -65,6 +65,8 @@ def _exercises(settings: Settings, submission: Path) -> tuple[list[Grade], str]:
         (student,) = read_class(submission, roster=None, single=True).students
     except ConfigError:  # nothing was handed in
         student = Student(submission.name, "", submission)
+    if student.answers or not student.others:  # a kit sees the whole submission, so what is missing counts 0
+        student = student._replace(decisions={None: Decision(points=0)})
     salt = "\0".join([settings.salt, os.environ.get(SALT_VARIABLE, ""), _owner(submission)])
     points = dict(settings.points)
     grades = grade([student], settings.exercises, salt, points=points, partial_credit=settings.partial_credit)

@@ -1,14 +1,17 @@
 """The teacher's decisions: a CSV file of student, exercise, points and comment, which ``grade`` only reads.
 
-A row sets the points of one answer, whatever its check gave. A row without points changes none.
+A row sets the points of one answer, whatever its check gave. A row without points changes none. A row with 0
+and no exercise gives 0 only for what is missing, so an answer that arrives later counts.
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
+from itertools import takewhile
 from pathlib import Path
 
-from raftkv.classroom.exercise import lessons
-from raftkv.classroom.grading.judge import Grade, total
+from raftkv.classroom.grading.cases import COLUMNS, EVERYBODY, REASON
+from raftkv.classroom.grading.judge import total
 from raftkv.classroom.grading.matching import RosterIndex
 from raftkv.classroom.grading.review import printable
 from raftkv.classroom.grading.roster import Decision, Student
@@ -20,11 +23,9 @@ from raftkv.classroom.grading.roster_file import (
     folded,
     read_text,
 )
-from raftkv.classroom.grading.spreadsheet import SEPARATORS, Line, read_csv, write_csv
+from raftkv.classroom.grading.spreadsheet import SEPARATORS, Line, read_csv
 from raftkv.classroom.grading.submissions import listed
 from raftkv.errors import ConfigError
-
-COLUMNS = ("student", "exercise", "points", "comment")
 
 _HEADERS = {
     **{header: "student" for header, field in FIELDS.items() if field in ("student", *KEYS)},
@@ -43,41 +44,67 @@ def with_decisions(path: Path, students: Sequence[Student], maximums: Mapping[in
     Raises ConfigError, naming the line.
     """
     index = RosterIndex([student.row for student in students])
-    found: dict[str, dict[int, Decision]] = {student.id: {} for student in students}
+    found = defaultdict[str, dict[int | None, Decision]](dict)
     try:
         for number, cells in _rows(read_text(path)):
-            student = _student(number, cells["student"], index)
+            is_for_class = cells["student"] == EVERYBODY
+            student = EVERYBODY if is_for_class else _student(number, cells["student"], index)
             exercise = _exercise(number, cells["exercise"], maximums)
+            decision = _decision(number, cells, None if exercise is None else maximums[exercise])
+            if is_for_class and (exercise is not None or decision.points != 0):
+                raise ValueError(f"line {number}: the only decision for all students is {EVERYBODY},,0")
             if earlier := found[student].get(exercise):
-                raise ValueError(
-                    f"lines {earlier.line} and {number} both have exercise {exercise} of {student}; keep one"
+                subject = (
+                    f"{student} and no exercise" if exercise is None else f"exercise {exercise} of {student}"
                 )
-            points = _points(number, cells["points"], maximums[exercise])
-            found[student][exercise] = Decision(points, " ".join(cells.get("comment", "").split()), number)
+                raise ValueError(f"lines {earlier.line} and {number} both have {subject}; delete one")
+            found[student][exercise] = decision._replace(is_for_class=is_for_class)
     except OSError as error:
         raise ConfigError(f"--decisions {path}: {error.strerror}") from None
     except ValueError as error:
         raise ConfigError(f"--decisions {path}: {printable(str(error))}") from None
-    return [student._replace(decisions=found[student.id]) for student in students]
+    decided = [student._replace(decisions=found[student.id]) for student in students]
+    if zero := found[EVERYBODY].get(None):
+        return [_with_zero(student, zero, maximums) for student in decided]
+    return decided
+
+
+def _with_zero(student: Student, zero: Decision, exercises: Collection[int]) -> Student:
+    """Apply the 0 for the whole class, unless the student needs or has a decision of their own."""
+    if student.unclaimed or student.keeps_grade or student.is_decided(None):
+        return student
+    if not any(map(student.lacks, exercises)):
+        return student
+    comment = student.decision(None).comment or zero.comment
+    return student._replace(decisions={**student.decisions, None: zero._replace(comment=comment)})
 
 
 def _rows(text: str) -> list[tuple[int, dict[str, str]]]:
-    """Return the line number and the cells, by column, of each row below the header."""
+    """Return the line number and the cells, by column, of each row below the header.
+
+    Rows of the open cases may be among them. Those that are not filled in are left out.
+    """
     separator, header = _header(text)
-    columns = _columns(header)
+    columns, width = _columns(header), len(header.cells)
     if "comment" not in columns and (unknown := header.cells[columns["points"] + 1 :]) and unknown[0]:
         raise ValueError(
             f"line {header.number}: if students are to see the column {unknown[0]!r}, name it comment; "
             "otherwise add a column of that name"
         )
-    swallowed_row = re.compile(rf"\n.*[{separator}] ?\d+ ?[{separator}]")
+    swallowed_row = re.compile(rf"\n.*[{separator}] ?(\d+|keep|[{separator}]) ?[{separator}]")
     rows = []
     for number, cells in read_csv(text, separator):
         if number > header.number and cells != header.cells and not NOT_A_STUDENT.fullmatch(cells[0]):
             if any(map(swallowed_row.search, cells)):
                 raise ValueError(f"line {number}: a closing quote is missing, so a cell runs into later rows")
-            padded = _fitted(Line(number, cells), len(header.cells), columns, separator)
-            rows.append((number, {name: padded[position] for name, position in columns.items()}))
+            extra = [cell for position, cell in enumerate(cells) if position not in columns.values()]
+            is_case = any(map(REASON.match, extra))
+            if columns.get("comment") == width - 1:  # a reason without its column is no part of the comment
+                cells[width:] = takewhile(lambda cell: not REASON.match(cell), cells[width:])
+            padded = _fitted(Line(number, cells), width, columns, separator)
+            row = {name: padded[position] for name, position in columns.items()}
+            if row["points"] or row.get("comment") or not is_case:
+                rows.append((number, row))
     return rows
 
 
@@ -125,11 +152,16 @@ def _student(number: int, text: str, index: RosterIndex) -> str:
     if len(rows) > 1:
         raise ValueError(f"line {number}: {text!r} could be {listed([row.id for row in rows])}; write the id")
     if not rows:
-        raise ValueError(f"line {number}: there is no student {text!r}; write the id that grades.csv has")
+        raise ValueError(
+            f"line {number}: there is no student {text!r}; write the id that grades.csv has, "
+            "or delete the row if they have left"
+        )
     return rows[0].id
 
 
-def _exercise(number: int, text: str, maximums: Mapping[int, float]) -> int:
+def _exercise(number: int, text: str, maximums: Mapping[int, float]) -> int | None:
+    if not text:
+        return None
     found = _EXERCISE.fullmatch(text)
     if found is None or int(found[1]) not in maximums:
         graded = ", ".join(map(str, maximums))
@@ -139,37 +171,15 @@ def _exercise(number: int, text: str, maximums: Mapping[int, float]) -> int:
     return int(found[1])
 
 
-def _points(number: int, text: str, maximum: float) -> float | None:
-    if not text:
-        return None
-    if not _POINTS.fullmatch(text) or (points := float(text.replace(",", "."))) > maximum:
-        raise ValueError(
-            f"line {number}: {text!r} cannot be the points; "
-            f"write a number from 0 to {total([maximum])}, with at most two decimals"
-        )
-    return points
-
-
-def open_cases(grades: Sequence[Grade]) -> str:
-    """Return the rows to fill in for the answers that have no grade, or are late, and have no decision."""
-    rows: list[Sequence[object]] = [[*COLUMNS, "reason"]]
-    for grade in grades:
-        if grade.is_undecided:
-            reason = f"no grade, of {grade.max_points} points: {grade.obstacle or grade.why}"
-        elif _is_open_and_late(grade):
-            reason = f"late; the check gives {grade.points} of {grade.max_points} points"
+def _decision(number: int, cells: Mapping[str, str], maximum: float | None) -> Decision:
+    """Return a row's decision. ``maximum`` is None if the row has no exercise."""
+    text, comment = cells["points"], " ".join(cells.get("comment", "").split())
+    if text.lower() in ("", "keep"):
+        return Decision(None, comment, number, keep=bool(text))
+    if not _POINTS.fullmatch(text) or (points := float(text.replace(",", "."))) > (maximum or 0):
+        if maximum is None:
+            advice = "without an exercise, write 0 or keep; for other points, name the exercise"
         else:
-            continue
-        rows.append([grade.student.id, grade.exercise, "", grade.comment, printable(reason)])
-    return write_csv(rows)
-
-
-def _is_open_and_late(grade: Grade) -> bool:
-    return grade.is_late and not (grade.is_decided or grade.comment)
-
-
-def late_warnings(grades: Sequence[Grade]) -> list[str]:
-    """Return a warning that names the late answers without a decision."""
-    late = list(filter(_is_open_and_late, grades))
-    names = ", ".join(f"{one.student.id} ({lessons()[one.exercise].name}.py)" for one in late)
-    return [f"Canvas marks as late: {names}; give their points, or a comment, in --decisions"] if late else []
+            advice = f"write keep, or a number from 0 to {total([maximum])} with at most two decimals"
+        raise ValueError(f"line {number}: {text!r} cannot be the points; {advice}")
+    return Decision(points, comment, number)

@@ -4,17 +4,17 @@ import json
 import re
 import textwrap
 import unicodedata
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import groupby
 from typing import Any
 from xml.etree import ElementTree
 
 from raftkv.classroom.claims import cite
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading.class_page import class_page, projector_page
-from raftkv.classroom.grading.judge import Grade, total
+from raftkv.classroom.grading.judge import Grade, by_student, total
 from raftkv.classroom.grading.review import printable, review
+from raftkv.classroom.grading.roster import Student
 from raftkv.classroom.grading.spreadsheet import write_csv
 
 WIDTH = 100
@@ -34,6 +34,10 @@ NOT_GRADED = "Not graded, so your teacher has to decide:"
 
 NOT_FINAL = "The total is not final, because an exercise could not be graded. Tell your teacher."
 
+COMMENT = "Your teacher's comment:"
+
+_fill = partial(textwrap.fill, width=WIDTH, break_long_words=False, break_on_hyphens=False)
+
 
 def explained(grade: Grade) -> str:
     """Return the feedback on an exercise besides the points, or "" if it simply passed."""
@@ -44,7 +48,7 @@ def _from_teacher(grade: Grade) -> Iterator[str]:
     if grade.is_decided:
         yield "Your teacher has decided these points."
     if grade.comment:
-        yield f"Your teacher's comment: {grade.comment}"
+        yield f"{COMMENT} {grade.comment}"
 
 
 def _from_check(grade: Grade) -> str:
@@ -99,23 +103,9 @@ def _gradescope(grades: Sequence[Grade]) -> dict[str, Any]:
         }
         for grade in grades
     ]
-    tests += [
-        {
-            "name": f"{grade.title}: follow-up questions",
-            "output": "\n\n".join(f"{one.text}\n{one.answer}" for one in grade.questions),
-            "visibility": "hidden",  # visible to staff only
-        }
-        for grade in grades
-        if grade.questions
-    ]
     if any(grade.is_undecided for grade in grades):
         return {"output": NOT_FINAL, "visibility": "visible", "tests": tests}
     return {"score": total(grade.points for grade in grades), "visibility": "visible", "tests": tests}
-
-
-def by_student(grades: Sequence[Grade]) -> list[tuple[Any, list[Grade]]]:
-    """Group consecutive grades by student."""
-    return [(student, list(own)) for student, own in groupby(grades, lambda grade: grade.student)]
 
 
 def junit(grades: Sequence[Grade], *, single: bool) -> str:
@@ -154,22 +144,34 @@ def table(grades: Sequence[Grade], *, single: bool) -> str:
     return write_csv(rows)
 
 
-def feedback(grades: Sequence[Grade]) -> dict[str, str]:
-    """Return a text for each student, by file name. It has nothing about the others, or for the teacher."""
-    texts: dict[str, str] = {}
+def feedback(grades: Sequence[Grade], mark: str = "") -> str:
+    """Return the text for one student. It has nothing about the others, or for the teacher.
+
+    ``mark`` says what the student's grade in Canvas or Moodle is after the import.
+    """
+    student, result = grades[0].student, _result(grades)
+    who = f"{student.name} ({student.id})" if student.name else student.id
+    mark = mark or ("your grade stays as it is" if student.keeps_grade else result)
+    lines = [f"{who}: {mark}"]
+    if mark != result:
+        lines.append(f"The exercises below give {result}.")
+    if comment := student.decision(None).comment:
+        lines += ["", *_fill(f"{COMMENT} {comment}").splitlines()]
+    for grade in grades:
+        lines += ["", f"{name_of(grade)}: {_result([grade])}", *report(grade).splitlines()]
+    return "".join(f"{printable(line)}\n" for line in lines)
+
+
+def feedback_files(students: Iterable[Student]) -> Iterator[str]:
+    """Yield a distinct file name for each student's feedback."""
     taken: set[str] = set()
-    for student, own in by_student(grades):
+    for student in students:
         # An id may have any characters, and some file systems ignore letter case and the form of accents.
         name = re.sub(r"[^\w@ -]", "_", unicodedata.normalize("NFC", student.id))[:MAX_NAME_CHARACTERS]
         while name.casefold() in taken:
             name += "_"
         taken.add(name.casefold())
-        who = f"{student.name} ({student.id})" if student.name else student.id
-        lines = [f"{who}: {_result(own)}"]
-        for grade in own:
-            lines += ["", f"{name_of(grade)}: {_result([grade])}", *report(grade).splitlines()]
-        texts[f"{name}.txt"] = "".join(f"{printable(line)}\n" for line in lines)
-    return texts
+        yield f"{name}.txt"
 
 
 def _result(grades: Sequence[Grade]) -> str:
@@ -183,8 +185,7 @@ def report(grade: Grade) -> str:
     # An example ends with Expected and Got, so the explanation need not repeat them.
     brief = grade._replace(why=grade.sentence) if grade.example else grade
     explanation, _, command = _from_check(brief).partition(TO_REPRODUCE)
-    fill = partial(textwrap.fill, width=WIDTH, break_long_words=False, break_on_hyphens=False)
-    text = "\n".join(map(fill, filter(None, (*_from_teacher(grade), explanation))))
+    text = "\n".join(map(_fill, filter(None, (*_from_teacher(grade), explanation))))
     if command:  # on a line of its own, so that it can be copied
         text += f"\n{TO_REPRODUCE}{command}"
     if grade.example and not grade.obstacle:

@@ -1,10 +1,12 @@
 """Grades as CSV files that Canvas and Moodle import, with each student's sum as one assignment's grade."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Sequence
 from typing import NamedTuple
 
-from raftkv.classroom.grading.roster import Student, has_answer, is_undecided
+from raftkv.classroom.grading.judge import Grade, by_student, is_absent, total
+from raftkv.classroom.grading.roster import Student
 from raftkv.classroom.grading.roster_file import POINTS_POSSIBLE, Row, folded
 from raftkv.classroom.grading.spreadsheet import write_csv
 from raftkv.classroom.grading.submissions import listed
@@ -31,6 +33,22 @@ GRADE_COLUMN = re.compile(
     r"(?P<item>(?:.+?[:\uff1a])?(?P<name>.+?))(?:(?: \(|\uff08)(?P<display>[^()]+)[)\uff09])?"
 )
 """A header in Moodle's export: ``Assignment: Raft (Real)``. Punctuation and spaces vary by language."""
+
+LEFT_OUT = "left out of the import until you have decided their open cases: {}"
+
+HELD_BACK = (
+    "left out of the import, because a missing answer never lowers a grade or replaces an excusal: {}; "
+    "to replace such a grade, give the points of each missing exercise in --decisions"
+)
+
+KEPT_LOWER = "your decision keep leaves these students with less than their points: {}"
+
+LOWERED = "the import lowers the grades of: {}; to keep a grade, write the row STUDENT,,keep in --decisions"
+
+NOT_EXCUSED = (
+    "these students have points, so the import replaces their excusal or other non-numeric grade: {}; "
+    "to keep it, write the row STUDENT,,keep in --decisions"
+)
 
 Table = tuple[list[list[str]], dict[str, list[str | None]]]
 """The header rows, and the cells of each student with None in place of the grade."""
@@ -63,6 +81,14 @@ class Column(NamedTuple):
         return any(map(NUMBER.fullmatch, self.grades.values()))
 
 
+class Import(NamedTuple):
+    """The file to upload. ``marks`` says, by student, what their grade is afterwards, if they have one."""
+
+    text: str
+    marks: dict[str, str]
+    warnings: list[str]
+
+
 class Gradebook:
     """Writer of one import file. Creating it checks the roster, before any time is spent on grading."""
 
@@ -72,9 +98,10 @@ class Gradebook:
         self._factor = 1.0  # converts our points to the assignment's
         self._old_grades: dict[str, str] = {}  # the roster's cell for this assignment, by student
         self._target, self._system, self._students = target, system, students
+        self._maximum = target.maximum  # the assignment's, if the roster has it
         # Advice to pass another roster must not make the teacher lose the twists of this one.
-        has_twists = any(student.twist for student in students)
-        self._keep_twists = "; copy this roster's column twist into it" if has_twists else ""
+        has_twists = any("twist" in student.row.fields for student in students)
+        self._keep_twists = "; pass this roster as --twists" if has_twists else ""
         rows = [student.row for student in students]
         if system == "canvas":
             self._top, self._cells = self._canvas(rows)
@@ -82,36 +109,40 @@ class Gradebook:
             self._top, self._cells = self._worksheet(rows)
         else:
             self._top, self._cells = self._moodle_gradebook(rows)
-        self._leave_out(students)
+        if has_twists and self._old_grades:
+            self.warnings.append(
+                "a roster with twists may have old grades, so the import could replace newer ones unnoticed; "
+                f"export a new --roster{self._keep_twists}"
+            )
 
-    def leave_out(self, undecided: Sequence[str]) -> list[str]:
-        """Drop the students with an answer that the grader could not decide, and return the warning."""
-        names = [student for student in undecided if self._cells.pop(student, None)]
-        return [f"left out of the import until their answers are graded: {', '.join(names)}"] if names else []
-
-    def text(self, points: Mapping[str, float]) -> str:
-        """Return the file, with a row for each student who is not left out."""
-        rows = []
-        for student, cells in self._cells.items():
-            grade = f"{self._grade(points[student]):g}"
-            rows.append([grade if cell is None else cell for cell in cells])
-        return write_csv([*self._top, *rows])
-
-    def lowering_warnings(self, points: Mapping[str, float]) -> list[str]:
-        """Return a warning that names the students whose answers earn less than their grade in the roster."""
-        lowered, rounding = [], self._rounding()
-        for student in self._students:
-            old_grade, grade = self._old_grades.get(student.id, ""), self._grade(points[student.id])
-            loss = round((_number(old_grade) or 0) - grade, 5)  # without the error of floating point
-            # Those who are left out, or have no answer, are in the other warnings.
-            if loss > rounding and student.id in self._cells and has_answer(student, self._target.exercises):
-                lowered.append(f"{student.id} (from {old_grade} to {grade:g})")
-        advice = "to keep a grade, delete that student's row from the import"
-        return [f"the import lowers the grades of: {', '.join(lowered)}; {advice}"] if lowered else []
-
-    def _grade(self, points: float) -> float:
-        """Return the grade that the import has for a sum of points."""
-        return round(points * self._factor, 2)
+    def filled_in(self, grades: Sequence[Grade]) -> Import:
+        """Return the import. A student who is left out of it keeps their grade."""
+        rows, marks, rounding = [], {}, self._rounding()
+        named = defaultdict[str, list[str]](list)  # the students, by warning
+        for student, own in by_student(grades):
+            old_grade = self._old_grades.get(student.id, "")
+            old_points = 0 if old_grade in NO_GRADE else _number(old_grade)  # None for an excusal
+            points = round(total(one.points for one in own) * self._factor, 2)
+            gain = round(points - (old_points or 0), 5)  # without the error of floating point
+            is_loss = old_points is None or gain < -rounding
+            change = f"{student.id} (from {old_grade} to {points:g})"
+            if old_grade not in NO_GRADE:
+                marks[student.id] = f"your grade stays {old_grade}"
+            if student.keeps_grade:
+                if self._old_grades and old_points is not None and gain > rounding:
+                    named[KEPT_LOWER].append(f"{student.id} ({old_grade or 'no grade'}, not {points:g})")
+            elif any(one.is_undecided for one in own):
+                if not is_absent(own):  # those have a warning of their own
+                    named[LEFT_OUT].append(student.id)
+            elif is_loss and any(one.is_missing for one in own):
+                named[HELD_BACK].append(f"{student.id} ({old_grade}, not {points:g})")
+            else:
+                if is_loss:
+                    named[NOT_EXCUSED if old_points is None else LOWERED].append(change)
+                rows.append([f"{points:g}" if cell is None else cell for cell in self._cells[student.id]])
+                marks[student.id] = f"{points:g} of {self._maximum:g} points"
+        warnings = [text.format(", ".join(names)) for text, names in named.items()]
+        return Import(write_csv([*self._top, *rows]), marks, warnings)
 
     def _rounding(self) -> float:
         """Return by how much a grade in the roster can exceed the same grade in the import."""
@@ -121,45 +152,6 @@ class Gradebook:
         cells = [*self._old_grades.values(), self._students[0].row.fields.get("maximum", "")]
         decimals = [len(found["decimals"] or "") for found in map(NUMBER.fullmatch, cells) if found]
         return 0.5 * 10.0 ** -min(max(decimals, default=0), 2)
-
-    def _leave_out(self, students: Sequence[Student]) -> None:
-        """Drop the students whose points are not final, and those whose 0 would only wipe a grade.
-
-        A stub is a submission, so it replaces a number. Only an answer replaces an excusal.
-        """
-        exercises = self._target.exercises
-        undecided, kept, zeros, excused = [], [], [], []
-        for student in students:
-            old_grade = self._old_grades.get(student.id, "")
-            old_points = 0 if old_grade in NO_GRADE else _number(old_grade)
-            is_excused = old_points is None
-            has_submitted = any(number in student.answers for number in exercises)
-            if any(is_undecided(student, number) for number in exercises):
-                undecided.append(student.id)
-                del self._cells[student.id]
-            elif has_answer(student, exercises):
-                if is_excused:
-                    excused.append(f"{student.id} ({old_grade})")
-            elif old_grade in NO_GRADE or (has_submitted and not is_excused):
-                zeros.append(f"{student.id} (was {old_grade})" if old_points else student.id)
-            else:
-                kept.append(f"{student.id} ({old_grade})")
-                del self._cells[student.id]
-        absent = "no answer to the graded exercises was found for"
-        if zeros:
-            self.warnings.append(f"{absent}: {', '.join(zeros)}; the import gives them 0")
-        if kept:
-            self.warnings.append(
-                f"{absent}: {', '.join(kept)}; they are left out of the import, and keep their grades"
-            )
-        if excused:
-            self.warnings.append(
-                "these students have handed in an answer, so the import replaces their excusal or other "
-                f"non-numeric grade: {', '.join(excused)}"
-            )
-        if undecided:
-            names = ", ".join(undecided)
-            self.warnings.append(f"left out of the import until their files are sorted out: {names}")
 
     def _canvas(self, rows: Sequence[Row]) -> Table:
         """Return the header rows for Canvas, and each student's cells with None in place of the grade.
@@ -279,6 +271,7 @@ class Gradebook:
     def _adapt_to_maximum(self, theirs: float | None) -> None:
         """Scale to the assignment's maximum if ``--scale`` was given, or else warn if the maximums differ."""
         ours = self._target.maximum
+        self._maximum = theirs or ours
         if self._target.scale:
             if not theirs:
                 raise ConfigError(

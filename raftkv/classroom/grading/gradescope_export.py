@@ -1,5 +1,6 @@
 """Gradescope's *Export Submissions*: directories ``submission_N``, and a YAML file with their submitters."""
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
@@ -33,13 +34,16 @@ class Export(NamedTuple):
         except ValueError as error:
             raise ConfigError(f"{GRADESCOPE_METADATA}: {error}; pass a --roster") from None
 
-    def filed_by_student(self, rows: Sequence[Row]) -> Iterator[Upload]:
-        """Yield the uploads as if each submitter had a directory. A group's files go into each of theirs."""
+    def directories(self, rows: Sequence[Row]) -> dict[str, list[str]]:
+        """Return the submitters of each directory: by their ids on the roster, or else by their names."""
         index = RosterIndex(rows)
-        directories = {
+        return {
             directory: [index.id_of(*one) or one.name or one.email or directory for one in group]
             for directory, group in self.submitters.items()
         }
+
+    def filed_by_student(self, directories: Mapping[str, Sequence[str]]) -> Iterator[Upload]:
+        """Yield the uploads as if each submitter had a directory. A group's files go into each of theirs."""
         missing = directories.keys() - {one.parts[0] for one in self.uploads}
         lost = [Upload((name, name), problem="it is missing from the export") for name in sorted(missing)]
         for upload in (*self.uploads, *lost):
@@ -69,17 +73,24 @@ def _submitters(metadata: Upload) -> dict[str, list[Submitter]]:
     advice = "export the submissions from Gradescope again"
     if metadata.problem:
         raise ConfigError(f"{metadata.path}: {metadata.problem}; {advice}")
+    # Gradescope may write YAML's mark for the end of a document, and then continue the same document.
+    text = re.sub(r"(?m)^\.\.\.[ \r]*$", "", metadata.source)
     try:
         # This loader gives only strings, so it takes Ruby's tags, and keeps the zeros of a student id.
-        submissions = yaml.load(metadata.source, yaml.CBaseLoader)  # noqa: S506
-        return {
+        documents = list(yaml.load_all(text, yaml.BaseLoader))
+    except (yaml.YAMLError, RecursionError) as error:
+        raise ConfigError(f"{metadata.path} is damaged: {' '.join(str(error).split())}; {advice}") from None
+    try:
+        submitters = {
             directory: [
                 Submitter(*(one.get(key, "").strip() for key in (":name", ":email", ":sid")))
                 for one in submission[":submitters"]
             ]
-            for directory, submission in submissions.items()
+            for document in filter(None, documents)
+            for directory, submission in document.items()
         }
-    except yaml.YAMLError as error:
-        raise ConfigError(f"{metadata.path} is damaged: {' '.join(str(error).split())}; {advice}") from None
     except AttributeError, KeyError, TypeError:
-        raise ConfigError(f"{metadata.path} does not list each submission's submitters; {advice}") from None
+        submitters = {}
+    if not submitters:
+        raise ConfigError(f"{metadata.path} does not list each submission's submitters; {advice}")
+    return submitters

@@ -3,16 +3,22 @@
 An implementation that is right nine times in ten still loses data, so the only partial credit, which is
 optional, is for whole stages. By default, an exercise is worth one point per ten minutes of its estimated
 time.
+
+Points come only from a checked file or from the teacher's decision. That no file was found does not show that
+none was handed in: the download may be old or incomplete, or the file may have another name. So a missing
+answer counts 0 only beside an exercise that has points, and only if nothing of the student's is unclaimed.
 """
 
 import gc
 import re
+import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import contextmanager
 from functools import partial
 from hashlib import sha256
+from itertools import groupby
 from math import ceil
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -27,7 +33,7 @@ from raftkv.classroom.explain import plainer
 from raftkv.classroom.grading.package import write_copy
 from raftkv.classroom.grading.questions import Examiner, Question, mixed
 from raftkv.classroom.grading.remote import STOPPED
-from raftkv.classroom.grading.roster import Decision, Student, is_undecided, read_submission
+from raftkv.classroom.grading.roster import Student, read_submission
 from raftkv.classroom.grading.scripts import Task, first_failure
 from raftkv.classroom.grading.similarity import Fingerprints, Similarity, similarities
 from raftkv.classroom.grading.submissions import Choice
@@ -101,6 +107,8 @@ class Grade(NamedTuple):
     """The answer's error, if it imports something that the grader lacks and the student may have."""
     right_under: str = ""
     """Another twist than the student's, under which the failed answer is right. For the teacher only."""
+    is_unchecked: bool = False
+    """Whether there is no file to check, and that does not count as 0."""
 
     @property
     def is_right(self) -> bool:
@@ -125,16 +133,21 @@ class Grade(NamedTuple):
     @property
     def is_undecided(self) -> bool:
         """Whether the teacher must look at the answer before it has a grade. ``points`` is not final."""
-        return not self.is_decided and (bool(self.obstacle) or is_undecided(self.student, self.exercise))
+        return not self.is_decided and (bool(self.obstacle) or self.is_unchecked)
+
+    @property
+    def is_missing(self) -> bool:
+        """Whether at most the stub was found, and the teacher has not set the points of this exercise."""
+        return self.student.lacks(self.exercise)
 
     @property
     def comment(self) -> str:
         """The teacher's comment for the student."""
-        return self.student.decisions.get(self.exercise, Decision()).comment
+        return self.student.decision(self.exercise).comment
 
     @property
     def is_late(self) -> bool:
-        """Whether the download marks the answer as late."""
+        """Whether Canvas' download or Moodle's worksheet marks the answer as late."""
         return self.student.answers.get(self.exercise, Choice()).is_late
 
 
@@ -177,6 +190,47 @@ def grade(
     have no follow-up questions, and may lack their ``place``. ``progress`` is called with the number of
     grades so far, first when the workers have started.
     """
+    results = _check_all(students, exercises, salt, jobs, progress, try_twists=try_twists, explain=explain)
+    similar = {number: _similar_answers(number, results) for number in exercises}
+    grades = {}
+    for own, _fingerprints in results:
+        earned = own.points or (_points_before(own) if partial_credit else 0)
+        max_points = points.get(own.exercise, own.max_points)
+        decided = own.student.decision(own.exercise).points
+        grades[own.student.id, own.exercise] = own._replace(
+            points=total([earned * max_points / own.max_points if decided is None else decided]),
+            max_points=total([max_points]),
+            similarities=tuple(similar[own.exercise][own.student.id]),
+        )
+    rows = ([grades[student.id, number] for number in exercises] for student in students)
+    return [one for own in rows for one in _with_missing_answers(own)]
+
+
+def _with_missing_answers(grades: Sequence[Grade]) -> Iterator[Grade]:
+    """Yield one student's grades, in which each missing answer either counts 0 or has no grade."""
+    has_points = any(not (one.is_missing or one.is_undecided) for one in grades)
+    for one in grades:
+        student = one.student
+        if not one.is_missing or student.is_decided(None) or (has_points and not student.unclaimed):
+            yield one
+            continue
+        why = one.why
+        if one.exercise in student.answers:
+            why = f"only the untouched stub of {lessons()[one.exercise].name}.py was found."
+        yield Grade(student, one.exercise, one.title, 0, one.max_points, why=why, is_unchecked=True)
+
+
+def _check_all(
+    students: Sequence[Student],
+    exercises: Sequence[int],
+    salt: str,
+    jobs: int,
+    progress: Callable[[int], object],
+    *,
+    try_twists: bool,
+    explain: bool,
+) -> list[tuple[Grade, Fingerprints]]:
+    """Check all answers in a pool of processes. The grades have the default points."""
     with TemporaryDirectory(prefix="raftkv-grade-") as directory:
         copies = Path(directory)
         for number in exercises:
@@ -188,24 +242,24 @@ def grade(
         starts = range(0, len(students), size)
         batches = [(students[start : start + size], number) for start in starts for number in exercises]
         results = []
-        with ProcessPoolExecutor(jobs, workers.context()) as pool:
+        # The codec finds classes only in modules that are loaded, so PYTHON_LAZY_IMPORTS must not defer any.
+        with ProcessPoolExecutor(jobs, workers.context(), sys.set_lazy_imports, ("normal",)) as pool:
             graded = pool.map(grade_batch, batches)
             progress(0)
             for batch in graded:
                 results += batch
                 progress(len(results))
-    similar = {number: _similar_answers(number, results) for number in exercises}
-    grades = {}
-    for own, _fingerprints in results:
-        earned = own.points or (_points_before(own) if partial_credit else 0)
-        max_points = points.get(own.exercise, own.max_points)
-        decided = own.student.decisions.get(own.exercise, Decision()).points
-        grades[own.student.id, own.exercise] = own._replace(
-            points=total([earned * max_points / own.max_points if decided is None else decided]),
-            max_points=total([max_points]),
-            similarities=tuple(similar[own.exercise][own.student.id]),
-        )
-    return [grades[student.id, number] for student in students for number in exercises]
+    return results
+
+
+def by_student(grades: Sequence[Grade]) -> list[tuple[Student, list[Grade]]]:
+    """Group consecutive grades by student."""
+    return [(student, list(own)) for student, own in groupby(grades, lambda grade: grade.student)]
+
+
+def is_absent(grades: Sequence[Grade]) -> bool:
+    """Return whether nothing of a student's was found that is or may hold an answer to these exercises."""
+    return all(one.is_missing and not one.student.unclaimed for one in grades)
 
 
 def total(points: Iterable[float]) -> float:
@@ -217,7 +271,7 @@ def total(points: Iterable[float]) -> float:
 def stop_warnings(grades: Sequence[Grade]) -> list[str]:
     """Return a warning for each answer that the sandbox or a failed import stopped, but may be right."""
     warnings = []
-    for one in (grade for grade in grades if grade.is_undecided):
+    for one in (grade for grade in grades if grade.is_undecided and not grade.student.keeps_grade):
         result = f"{one.student.id}: {lessons()[one.exercise].name}.py is not graded, because"
         if one.stopped:
             warnings.append(
@@ -241,7 +295,7 @@ def twist_warnings(grades: Sequence[Grade]) -> list[str]:
             graded = f"under the twist {one.student.twist}" if one.student.twist else "as standard Raft"
             warnings.append(
                 f"{_result(one)} {graded}, but is right under the twist {one.right_under}. "
-                "If you have assigned that one, grade with a --roster that has it in the column twist."
+                "If you have assigned that one, pass the file from --hand-out as --twists."
             )
     return warnings
 
@@ -299,7 +353,7 @@ def _grade(
     try:
         source = read_submission(student, lesson)
     except ValueError as error:
-        return grade._replace(why=f"{error}."), {}
+        return grade._replace(why=f"{error}.", is_unchecked=exercise in student.answers), {}
     found, fingerprints, questions = _run_checks(lesson, student, source, launcher, salt, explain=explain)
     if found is None:
         return grade._replace(points=max_points, questions=questions), fingerprints

@@ -72,6 +72,16 @@ class RosterIndex:
         candidates = {row.id for row in having(email) or by_number or by_login}
         return candidates.pop() if len(candidates) == 1 else ""
 
+    def same_as(self, other: Row) -> Sequence[Row]:
+        """Return the rows that may be the student of another roster. A name counts only if no key differs."""
+        keys = {field: _key(other.fields[field]) for field in KEYS if field in other.fields}
+        for field, key in keys.items():
+            having = self._index.get(("key", key), [])
+            if rows := [row for row in having if _key(row.fields.get(field, "")) == key]:
+                return rows
+        similar = self.find(other.id) or self.find(other.name)
+        return [row for row in similar if keys.keys().isdisjoint(row.fields)]
+
     def match(self, owners: Iterable[Owner]) -> dict[Owner, Match]:
         """Match all owners. Of several that point to one student, only the single best is accepted."""
         matches = {owner: self._match(owner) for owner in owners}
@@ -92,7 +102,7 @@ class RosterIndex:
         absent = self._rows.keys() - {student for student, _ in rivals}
         for owner in [owner for owner, match in matches.items() if match.problem == NO_MATCH]:
             for close in get_close_matches(owner.name.casefold(), absent, n=1, cutoff=0.75):
-                matches[owner] = Match([self._rows[close]], By.NAME, f"{NO_MATCH} (the closest is {close})")
+                matches[owner] = Match([], By.NAME, f"{NO_MATCH} (the closest is {close})")
         return matches
 
     def _match(self, owner: Owner) -> Match:
@@ -172,6 +182,11 @@ def _forms(name: str) -> set[str]:
         for parts in spellings
         for start in range(min(len(parts), MAX_WORDS))
     }
+
+
+def is_same_name(one: str, other: str) -> bool:
+    """Return whether two names differ only in their spelling, or in where the family name stands."""
+    return not _forms(one).isdisjoint(_forms(other))
 
 
 def _fits(row: Row, name: str) -> bool:

@@ -2,21 +2,21 @@
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from hashlib import sha256
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 from raftkv.classroom.exercise import Lesson, lessons
 from raftkv.classroom.grading.gradescope_export import read_export
 from raftkv.classroom.grading.matching import By, RosterIndex
+from raftkv.classroom.grading.returns import Address, address_of
 from raftkv.classroom.grading.roster_file import Row, read_roster
-from raftkv.classroom.grading.spreadsheet import write_csv
 from raftkv.classroom.grading.submissions import (
     Choice,
     Handed,
     Owner,
     by_owner,
+    canvas_uploads,
     choose_answers,
     listed,
     loose_owner,
@@ -25,13 +25,17 @@ from raftkv.classroom.grading.submissions import (
 from raftkv.classroom.grading.uploads import Parts, Upload, list_uploads
 from raftkv.errors import ConfigError
 
-WORK = (".py", ".ipynb", ".rar", ".7z", ".tar", ".gz", ".tgz")
-"""A file with such an ending is reported if it belongs to no student."""
+WORK = (".py", ".py.txt", ".ipynb", ".rar", ".7z", ".tar", ".gz", ".tgz", ".bz2", ".xz")
+"""A file with such an ending may hold an answer, whatever its name."""
 
 TEMPLATE_FILE = re.compile(r"(.*/)?(README(\.md|\.rst|\.txt)?|ex\d\d_\w+\.md)", re.I)
 """Path of a file that a kit's template repository has beside the stubs."""
 
-MAY_BE_UNMATCHED = "a submission that matches nobody on the roster may be this student's"
+SUBMITTED = re.compile(r"Submitted|Zur Bewertung abgegeben|Remis|Enviado")
+"""The start of a status in Moodle's worksheet, in the languages of its headers."""
+
+LATE = re.compile(r"\b(late|später|verspätet|retard|después|retraso)\b")
+"""A word in that status."""
 
 MAY_BE_A_CLASSMATES = (
     "it lies in a directory that may be a classmate's; if it is this student's work, move it to their own"
@@ -39,11 +43,16 @@ MAY_BE_A_CLASSMATES = (
 
 
 class Decision(NamedTuple):
-    """One ``line`` of the teacher's decisions. Without ``points``, those of the check stand."""
+    """One ``line`` of the teacher's decisions. Without ``points``, those of the check stand.
+
+    ``keep``: an import leaves the student out. ``is_for_class``: the line names no student, but all.
+    """
 
     points: float | None = None
     comment: str = ""
     line: int = 0
+    keep: bool = False
+    is_for_class: bool = False
 
 
 class Student(NamedTuple):
@@ -51,7 +60,7 @@ class Student(NamedTuple):
 
     ``folder`` is the directory in which the files were found. ``twist`` is the assigned twist
     (``Exercise.twists``). ``answers`` is keyed by exercise, and ``others`` lists files that are not named
-    after one. ``doubt`` explains why a submission that may be theirs is not graded.
+    after one.
     """
 
     id: str
@@ -60,36 +69,59 @@ class Student(NamedTuple):
     twist: str = ""
     answers: Mapping[int, Choice] = {}
     others: Sequence[str] = ()
-    doubt: str = ""
+    unclaimed: Sequence[str] = ()
+    """Files that may hold a further answer. For the teacher only, because they may be a classmate's."""
     row: Row = Row()
-    decisions: Mapping[int, Decision] = {}
+    decisions: Mapping[int | None, Decision] = {}
+    """By exercise. The decision that names none is under None, and its points are for what is missing."""
+    partners: Sequence[str] = ()
+    """The ids of the other members of the student's group."""
+    address: Address | None = None
+    """The address of the student's feedback, if they have submitted to Canvas or Moodle."""
 
-    def is_decided(self, exercise: int) -> bool:
+    def decision(self, exercise: int | None) -> Decision:
+        """Return the teacher's decision, or an empty one."""
+        return self.decisions.get(exercise, Decision())
+
+    def is_decided(self, exercise: int | None) -> bool:
         """Return whether the teacher has set the points of an exercise."""
-        return self.decisions.get(exercise, Decision()).points is not None
+        return self.decision(exercise).points is not None
+
+    def lacks(self, exercise: int) -> bool:
+        """Return whether an exercise has neither the teacher's points, nor a file other than its stub."""
+        return not self.is_decided(exercise) and self.answers.get(exercise, Choice(is_stub=True)).is_stub
+
+    @property
+    def keeps_grade(self) -> bool:
+        """Whether the teacher has decided that the grade in Canvas or Moodle stands."""
+        return any(decision.keep for decision in self.decisions.values())
 
 
 class Class(NamedTuple):
-    """The students, and warnings about the matching. ``single``: the files are one student's submission."""
+    """The students, and warnings about the matching. ``single``: the files are one student's submission.
+
+    ``strays`` describes each submission that is not graded, because it belongs to no student for certain.
+    """
 
     students: list[Student]
     warnings: list[str]
     single: bool = False
+    strays: Sequence[str] = ()
 
 
-def read_class(source: Path, roster: Path | None, *, single: bool = False, name_absent: bool = True) -> Class:
+def read_class(source: Path, roster: Path | None, *, single: bool = False) -> Class:
     """Return the students in roster order, or sorted by name if there is no roster.
 
     Without a roster, each directory or name in a download is a student, unless answers are directly in
-    ``source``. With ``name_absent``, a warning names the students who have no submission. Raises ConfigError
-    if there are no students.
+    ``source``. Raises ConfigError if there are no students.
     """
     uploads = list_uploads(source)
     if not single and (export := read_export(uploads)):
-        rows = export.roster() if roster is None else _checked(roster)
-        found = _with_roster(source, list(export.filed_by_student(rows)), rows, name_absent=name_absent)
+        rows = export.roster() if roster is None else checked_roster(roster)
+        directories = export.directories(rows)
+        found = _with_roster(source, list(export.filed_by_student(directories)), rows, directories.values())
     elif roster is not None:
-        found = _with_roster(source, uploads, _checked(roster), name_absent=name_absent)
+        found = _with_roster(source, uploads, checked_roster(roster))
     else:
         found = _one_student(source, uploads) if single else _without_roster(source, uploads)
     if not found.students:
@@ -103,7 +135,7 @@ def find_students(source: Path, roster: Path | None) -> list[Student]:
     return read_class(source, roster).students
 
 
-def _checked(roster: Path) -> list[Row]:
+def checked_roster(roster: Path) -> list[Row]:
     """Read a roster. Raises ConfigError if it names an unknown twist."""
     rows = read_roster(roster)
     for row in rows:
@@ -115,9 +147,24 @@ def _checked(roster: Path) -> list[Row]:
     return rows
 
 
-def _student(row: Row, folder: Path, files: Sequence[Handed]) -> Student:
+def _student(row: Row, folder: Path, files: Sequence[Handed], rivals: Sequence[str] = ()) -> Student:
+    """Return the student who has these files. ``rivals`` are further submissions that may be theirs."""
+    answers, status = choose_answers(files), row.in_worksheet("status")
+    if LATE.search(status):
+        answers = {number: one._replace(is_late=not one.is_stub) for number, one in answers.items()}
+    if all(choice.is_stub for choice in answers.values()):
+        unclaimed = [path for path in other_files(files) if not TEMPLATE_FILE.fullmatch(path)]
+    else:
+        unclaimed = list(other_files(file for file in files if _may_hold_answer(file.upload)))
+    unclaimed += rivals
+    if not (files or rivals) and SUBMITTED.match(status):
+        unclaimed.append("a submission that Moodle's worksheet lists, and the download lacks")
     twist = row.fields.get("twist", "").lower()
-    return Student(row.id, row.name, folder, twist, choose_answers(files), list(other_files(files)), row=row)
+    return Student(row.id, row.name, folder, twist, answers, list(other_files(files)), unclaimed, row)
+
+
+def _may_hold_answer(upload: Upload) -> bool:
+    return upload.exercise is not None or bool(upload.problem) or upload.path.lower().endswith(WORK)
 
 
 def _one_student(source: Path, uploads: Sequence[Upload]) -> Class:
@@ -129,7 +176,8 @@ def _one_student(source: Path, uploads: Sequence[Upload]) -> Class:
 def _without_roster(source: Path, uploads: Sequence[Upload]) -> Class:
     """Find the students from the names of the directories and files in ``source``.
 
-    If answers lie directly in ``source``, and it is no download from Canvas or Moodle, it is one student's.
+    If answers lie directly in ``source``, it is one student's, unless it is a download from Canvas or Moodle,
+    or several of its directories have answers too.
     """
     owners = by_owner(uploads, is_student=lambda name: False)
     if source.is_file() and len(owners) == 1:
@@ -139,25 +187,60 @@ def _without_roster(source: Path, uploads: Sequence[Upload]) -> Class:
     loose = [file for owner, files in owners.items() if not owner.name for file in files]
     has_loose_answers = any(file.upload.exercise is not None for file in loose)
     is_download = any(owner.system for owner in owners)
-    if has_loose_answers and not is_download:
+    inside = [owner.path for owner, files in owners.items() if owner.name and choose_answers(files)]
+    if has_loose_answers and not is_download and len(inside) < 2:
         found = _one_student(source, uploads)
-        if inside := [owner.path for owner, files in owners.items() if owner.name and choose_answers(files)]:
+        if inside:
             found.warnings.append(
                 f"{source} is graded as one student, because answers lie directly in it; "
-                f"if {listed(inside)} are students, pass --roster or move those answers away"
+                f"if {inside[0]} is a student, pass --roster or move those answers away"
             )
         return found
     by_label = defaultdict[str, list[Owner]](list)  # one student may occur in several directories
     for owner in owners:
         if owner.name:
             by_label[owner.label].append(owner)
-    students, warnings = [], list(_unowned(loose))
-    for label, same_student in by_label.items():
-        first = same_student[0]
+    students, warnings = [], list[str]()
+    files = {label: {owner: owners[owner] for owner in same} for label, same in by_label.items()}
+    for label, (first, *_) in by_label.items():
         row = Row(label, first.name, {first.system: first.id}) if first.system else Row(label)
-        files = _own_files({owner: owners[owner] for owner in same_student}, (), warnings)
-        students.append(_student(row, source / first.path, files))
-    return Class(students, warnings)
+        students.append(_student(row, source / first.path, _own_files(files[label], (), warnings)))
+    students = _with_partners_and_addresses(students, files, owners)
+    return Class(students, warnings, strays=list(_unowned(loose)))
+
+
+def _with_partners_and_addresses(
+    students: Sequence[Student],
+    files: Mapping[str, Mapping[Owner, list[Handed]]],
+    owners: Mapping[Owner, list[Handed]],
+    groups: Iterable[Sequence[str]] = (),
+) -> list[Student]:
+    """Add each student's partners, and the address of their feedback.
+
+    ``files`` is keyed by the student's id, and ``owners`` also has the submissions that match nobody.
+    ``groups`` are Gradescope's. In Canvas, a group shares a file id. Moodle's worksheet names the group.
+    """
+    uploaders = defaultdict[int, set[str]](set)
+    for owner, own in owners.items():
+        is_numbered = owner.system == "moodle" and owner.id
+        for number in [int(owner.id)] if is_numbered else canvas_uploads(owner, own):
+            uploaders[number].add(owner.label)
+    shared = {number for number, labels in uploaders.items() if len(labels) > 1}
+    members = defaultdict[int | str, list[str]](list)
+    for student in students:
+        if group := student.row.in_worksheet("group"):
+            members[group].append(student.id)
+        for owner, own in files[student.id].items():
+            for upload in canvas_uploads(owner, own):
+                members[upload].append(student.id)
+    partners = defaultdict[str, set[str]](set)
+    for ids in (*groups, *members.values()):
+        for member in ids:
+            partners[member].update(other for other in ids if other != member)
+    return [
+        one._replace(partners=sorted(partners[one.id]), address=address_of(one.row, files[one.id], shared))
+        for one in students
+    ]
 
 
 def _own_files(
@@ -210,24 +293,23 @@ def _suspects(students: Mapping[Owner, str], class_size: int) -> set[Owner]:
     }
 
 
-def _with_roster(source: Path, uploads: Sequence[Upload], rows: Sequence[Row], *, name_absent: bool) -> Class:
-    """Give each student on the roster the files that match, and warn about every doubtful or missing one."""
+def _with_roster(
+    source: Path, uploads: Sequence[Upload], rows: Sequence[Row], groups: Iterable[Sequence[str]] = ()
+) -> Class:
+    """Give each student on the roster the files that match. ``groups`` names those who submitted together."""
     index = RosterIndex(rows)
     owners = by_owner(uploads, index.has)
-    warnings = list(_unowned(_assign_loose_files(owners)))
+    strays, warnings = list(_unowned(_assign_loose_files(owners))), []
     known = {row.id: row for row in rows}
     # These are keyed by the student's id.
-    doubts: dict[str, str] = {}
-    files = defaultdict[str, dict[Owner, list[Handed]]](dict)
+    rivals = defaultdict[str, list[str]](list)
+    files: dict[str, dict[Owner, list[Handed]]] = {student: {} for student in known}
     folders: dict[str, Path] = {}
-    has_stray_work = bool(warnings)
     for owner, match in index.match(owners).items():
         if match.problem:
-            warnings.append(f"{owner.path} is not graded: {match.problem}")
-            doubts |= {
-                row.id: f"a submission could not be matched to {row.id} for certain" for row in match.rows
-            }
-            has_stray_work |= _has_work(owners[owner])
+            strays.append(f"{owner.path} is not graded: {match.problem}")
+            for row in match.rows:
+                rivals[row.id].append(owner.path)
             continue
         row = match.rows[0]
         files[row.id][owner] = owners[owner]
@@ -240,23 +322,15 @@ def _with_roster(source: Path, uploads: Sequence[Upload], rows: Sequence[Row], *
     if len(parents) > 1:
         nested = listed(sorted("/".join(parent) for parent in parents if parent))
         warnings.append(f"not on the roster, and read as directories of several students: {nested}")
-    absent = [row.id for row in rows if row.id not in files and row.id not in doubts]
-    if absent and name_absent:
-        warnings.append(f"no submission was found for: {', '.join(absent)}")
     suspects = _suspects({owner: student for student, own in files.items() for owner in own}, len(rows))
-    students = [
-        _student(row, folders.get(row.id, source), _own_files(files[row.id], suspects, warnings))
-        for row in known.values()
-    ]
-    if has_stray_work:
-        doubts = dict.fromkeys(known, MAY_BE_UNMATCHED) | doubts
-    return Class([one._replace(doubt=doubts.get(one.id, "")) for one in students], warnings)
-
-
-def _has_work(files: Sequence[Handed]) -> bool:
-    """Return whether files may be a student's work: an answer, or code or an archive under another name."""
-    has_answer = any(not choice.is_stub for choice in choose_answers(files).values())
-    return has_answer or any(_unowned([file for file in files if file.upload.exercise is None]))
+    students = []
+    for student, row in known.items():
+        own = _own_files(files[student], suspects, warnings)
+        students.append(_student(row, folders.get(student, source), own, rivals[student]))
+        # A classmate may have chosen a suspect's name, so no feedback goes there.
+        files[student] = {owner: some for owner, some in files[student].items() if owner not in suspects}
+    ids = [[found[0].id for found in map(index.find, names) if len(found) == 1] for names in groups]
+    return Class(_with_partners_and_addresses(students, files, owners, ids), warnings, strays=strays)
 
 
 def _assign_loose_files(owners: dict[Owner, list[Handed]]) -> list[Handed]:
@@ -278,7 +352,7 @@ def _assign_loose_files(owners: dict[Owner, list[Handed]]) -> list[Handed]:
 def _unowned(files: Sequence[Handed]) -> Iterator[str]:
     """Yield a warning for each file without an owner that may be somebody's work."""
     for upload, _ in files:
-        if upload.exercise is not None or upload.path.lower().endswith(WORK):
+        if _may_hold_answer(upload):
             yield f"{upload.path} is not graded: it is not in a student's directory"
 
 
@@ -286,7 +360,7 @@ def file_warnings(student: Student, exercises: Collection[int]) -> Iterator[str]
     """Yield a warning for each file of a student that is taken under another name, or may be lost."""
     stubs = []
     exercises = [number for number in exercises if not student.is_decided(number)]
-    if student.decisions and not exercises:
+    if student.keeps_grade or (student.decisions and not exercises):
         return
     for number in exercises:
         choice = student.answers.get(number, Choice())
@@ -306,31 +380,12 @@ def file_warnings(student: Student, exercises: Collection[int]) -> Iterator[str]
         yield f"{student.id}: {lacks}; not named after an exercise: {listed(student.others)}"
 
 
-def is_undecided(student: Student, exercise: int) -> bool:
-    """Return whether the teacher must resolve unclear files before the student has a grade."""
-    if student.is_decided(exercise):
-        return False
-    if choice := student.answers.get(exercise):
-        return bool(choice.problem or (choice.is_stub and student.doubt))
-    return bool(student.doubt or (student.others and not student.answers))
-
-
-def has_answer(student: Student, exercises: Collection[int]) -> bool:
-    """Return whether a student has handed in more than the stub for any of these, or has a decision."""
-    handed_in = {number for number, choice in student.answers.items() if not choice.is_stub}
-    return any(number in handed_in or student.is_decided(number) for number in exercises)
-
-
 def read_submission(student: Student, lesson: Lesson) -> str:
-    """Return what a student handed in for an exercise. Raises ValueError if there is nothing to grade.
-
-    ``student.doubt`` is set if a submission may be this student's, but could not be matched for certain.
-    """
+    """Return what a student handed in for an exercise. Raises ValueError if there is nothing to grade."""
     choice = student.answers.get(lesson.number)
-    if choice is None and student.others and not student.doubt:
-        raise ValueError(f"nothing was handed in as {lesson.name}.py; other files: {listed(student.others)}")
-    if choice is None or (choice.is_stub and student.doubt):
-        raise ValueError(student.doubt or "nothing was handed in")
+    if choice is None:
+        others = f"; other files: {listed(student.others)}" if student.others else ""
+        raise ValueError(f"no answer was found as {lesson.name}.py{others}")
     if choice.problem:
         raise ValueError(choice.problem)
     return choice.source
@@ -339,35 +394,3 @@ def read_submission(student: Student, lesson: Lesson) -> str:
 def all_twists() -> list[str]:
     """Return the names of all twists."""
     return [twist for lesson in lessons().values() for twist in lesson.exercise.twists]
-
-
-def hand_out(students: Sequence[Student], salt: str) -> str:
-    """Return a CSV roster that assigns the twists evenly. Students who have a twist keep it.
-
-    A twist is a variant of exercise 14, in which one rule of Raft is changed.
-    """
-    chosen = {student.id: student.twist for student in students if student.twist}
-    count = Counter(chosen.values())
-    twists = all_twists()
-    # In an order that the salt shuffles, each of the others gets the twist that is rarest so far.
-    for student in sorted(students, key=lambda one: sha256(f"{salt}\0{one.id}".encode()).digest()):
-        if student.id not in chosen:
-            chosen[student.id] = min(twists, key=count.__getitem__)
-            count[chosen[student.id]] += 1
-    header, columns, possible = students[0].row.layout
-    if columns.keys() <= {"directory", "name", "twist"}:
-        return write_csv(
-            [["student", "name", "twist"], *([one.id, one.name, chosen[one.id]] for one in students)]
-        )
-
-    def with_twist(cells: Sequence[str], twist: str) -> list[str]:
-        """Keep the roster's other columns: matching and the gradebook formats need them."""
-        padded = (list(cells) + [""] * len(header))[: len(header)]
-        column = columns.get("twist", len(header))  # a new last column, unless the roster has one
-        return [*padded[:column], twist, *padded[column + 1 :]]
-
-    rows = [with_twist(header, "twist")]
-    if possible:  # Canvas' row of maximum points
-        rows.append(with_twist(possible, ""))
-    rows += [with_twist(student.row.cells, chosen[student.id]) for student in students]
-    return write_csv(rows)

@@ -40,6 +40,9 @@ HEADERS = {
 }
 """The headers of each field. Letter case, accents, spaces and punctuation are ignored."""
 
+MINOR_HEADERS = {"number": "sid", "status": "status, statut, estado", "group": "group, gruppe, groupe, grupo"}
+"""Further headers. They do not show that a row is the header, because a student may be called Sid."""
+
 KEYS = ("directory", "login", "email", "number", "id")
 """Fields that identify one student. The first that a row has gives the student's id."""
 
@@ -69,7 +72,7 @@ class Layout(NamedTuple):
 
 
 class Row(NamedTuple):
-    """A student on a roster. ``fields`` has the keys of ``HEADERS``, and ``canvas`` or ``moodle`` (ids)."""
+    """A student on a roster. ``fields`` has the keys of the headers, and ``canvas`` or ``moodle`` (ids)."""
 
     id: str = ""
     name: str = ""
@@ -77,6 +80,10 @@ class Row(NamedTuple):
     line: int = 0
     cells: Sequence[str] = ()
     layout: Layout = Layout()
+
+    def in_worksheet(self, field: str) -> str:
+        """Return a field if the roster is Moodle's grading worksheet. Elsewhere it may mean anything."""
+        return self.fields.get(field, "") if "moodle" in self.fields else ""
 
 
 def words(text: str) -> list[str]:
@@ -90,7 +97,10 @@ def folded(text: str) -> str:
     return "".join(words(text))
 
 
-FIELDS = {folded(header): field for field, headers in HEADERS.items() for header in headers.split(",")}
+FIELDS, MINOR_FIELDS = (
+    {folded(header): field for field, headers in table.items() for header in headers.split(",")}
+    for table in (HEADERS, MINOR_HEADERS)
+)
 
 
 def read_roster(path: Path) -> list[Row]:
@@ -277,9 +287,10 @@ def _score(line: Line) -> int:
 def _columns(header: Line, students: Sequence[Line]) -> dict[str, int]:
     """Return the index of each field."""
     columns: dict[str, int] = {}
-    for index, cell in enumerate(header.cells):
-        if field := FIELDS.get(folded(cell)):
-            columns.setdefault(field, index)
+    for fields in (FIELDS, MINOR_FIELDS):
+        for index, cell in enumerate(header.cells):
+            if field := fields.get(folded(cell)):
+                columns.setdefault(field, index)
     if "email" not in columns and (email := _email_column(students, columns.values())) is not None:
         columns["email"] = email
     if "first" in columns and "last" not in columns and "name" in columns:

@@ -17,7 +17,7 @@ from raftkv.classroom.grading.uploads import Parts, Upload, split_name
 
 CANVAS = re.compile(
     r"(?P<name>[^ .]*?)_(?:(?i:late)_)?(?P<id>\d+|(?<=anon_)[A-Za-z0-9]{5})_"
-    r"(?:\d+_(?P<file>.+)|(?:text|link)\.html)"
+    r"(?:(?P<upload>\d+)_(?P<file>.+)|(?:text|link)\.html)"
 )
 
 MOODLE = re.compile(r"(?P<name>.+?)_(?:(?P<id>\d+)_)?assignsubmission_[a-z]+_?(?P<file>.*)")
@@ -120,7 +120,7 @@ def _owner(top: str, group: Sequence[Upload], parent: Parts) -> tuple[Owner, str
 def _is_class(group: Sequence[Upload], is_student: Callable[[str], bool], depth: int, *, alone: bool) -> bool:
     """Return whether a directory or archive holds several submissions, like an unpacked download.
 
-    It does if its answers are named as Canvas or Moodle names them, or mostly belong to known students.
+    It does if its answers are named as Canvas or Moodle names them, or if any belongs to a known student.
     ``depth`` is its position in the uploads' paths, and ``alone`` says that nothing lies beside it.
     """
     parent = group[0].parts[: depth + 1]
@@ -132,10 +132,17 @@ def _is_class(group: Sequence[Upload], is_student: Callable[[str], bool], depth:
     for top, answers in inside.items():
         owner, _file = _owner(top, answers, parent)
         owners.add(owner)
-    if owners and all(owner.system for owner in owners):
+    downloaded = [owner for owner in owners if owner.system]
+    if len(owners) == len(downloaded) == 1:
         # One student's own file may look like one from Canvas: cs_451_2025_ex06_commit.py.
-        return alone or len(owners) > 1 or owners.pop().system == "moodle"
-    return 2 * sum(is_student(owner.name) for owner in owners) > len(owners)
+        return alone or downloaded[0].system == "moodle"
+    return len(downloaded) > 1 or any(is_student(owner.name) for owner in owners)
+
+
+def canvas_uploads(owner: Owner, files: Iterable[Handed]) -> dict[int, re.Match[str]]:
+    """Return the names that Canvas gave to an owner's files, by file id. A student chose any deeper name."""
+    names = [file.upload.parts[len(owner.parent)] for file in files if owner.system == "canvas"]
+    return {int(found["upload"]): found for found in map(CANVAS.fullmatch, names) if found and found["file"]}
 
 
 def loose_owner(file: Handed, parent: Parts) -> Owner:

@@ -2,27 +2,33 @@
 
 import argparse
 import sys
-from collections.abc import Iterable, Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
 from io import TextIOWrapper
 from pathlib import Path
 
 from raftkv import __version__
 from raftkv.classroom.exercise import lessons
-from raftkv.classroom.grading.decisions import late_warnings, open_cases, with_decisions
-from raftkv.classroom.grading.formats import FILES, FORMATS, by_student, feedback, html
+from raftkv.classroom.grading.cases import group_warnings, late_warnings, missing_warnings, open_cases
+from raftkv.classroom.grading.decisions import with_decisions
+from raftkv.classroom.grading.formats import FILES, FORMATS, feedback, feedback_files, html
 from raftkv.classroom.grading.gradebooks import SYSTEMS, Gradebook, Target
 from raftkv.classroom.grading.judge import (
     Grade,
+    by_student,
     can_be_graded,
     grade,
+    is_absent,
     points_of,
     stop_warnings,
     total,
     twist_warnings,
 )
+from raftkv.classroom.grading.returns import Address, archive
 from raftkv.classroom.grading.review import printable
-from raftkv.classroom.grading.roster import Student, file_warnings, find_students, hand_out, read_class
+from raftkv.classroom.grading.roster import Class, Student, file_warnings, read_class
 from raftkv.classroom.grading.supervisor import has_kernel_sandbox
+from raftkv.classroom.grading.twists import hand_out, with_twists
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_stderr
 from raftkv.cli.progress import Progress
@@ -35,6 +41,7 @@ lazy from raftkv.classroom.project.stages import STAGES
 lazy from raftkv.cli.course.project import parse_stages
 
 FEEDBACK_DIRECTORY = "feedback"
+FEEDBACK_ARCHIVE = "feedback.zip"
 OPEN_CASES = "open-cases.csv"
 RECORD = "command.txt"
 
@@ -46,27 +53,32 @@ NO_KERNEL_SANDBOX = (
 
 def run(arguments: argparse.Namespace) -> int:
     """Grade all submissions and print the result in the ``--out`` format."""
-    source, roster = Path(arguments.directory), Path(arguments.roster) if arguments.roster else None
     _write_stdout_as_utf8()
     if arguments.kit:
-        return _write_kit(source, arguments)
+        return _write_kit(Path(arguments.directory), arguments)
     if arguments.project or arguments.build or arguments.stage:
         raise ConfigError("grading the project needs --kit; to grade a node here, use `learn project --node`")
     if arguments.hand_out:
-        print(hand_out(find_students(source, roster), arguments.salt), end="")
+        print(hand_out(_read_class(arguments).students, arguments.salt), end="")
         return Exit.OK
-    return _grade(source, roster, arguments)
+    return _grade(arguments)
 
 
-def _grade(source: Path, roster: Path | None, arguments: argparse.Namespace) -> int:
+def _read_class(arguments: argparse.Namespace) -> Class:
+    roster = Path(arguments.roster) if arguments.roster else None
+    found = read_class(Path(arguments.directory), roster, single=arguments.single)
+    if arguments.twists:
+        return found._replace(students=with_twists(Path(arguments.twists), found.students))
+    return found
+
+
+def _grade(arguments: argparse.Namespace) -> int:
     require_unix("the sandbox of grade")
     _check_scale(arguments)
     if arguments.into:
         check_result_directory(Path(arguments.into), "--into")  # before the work of grading
-    is_import = arguments.out in SYSTEMS  # an import names the absent students itself, with what they get
-    students, unmatched, single = read_class(
-        source, roster, single=arguments.single, name_absent=not is_import
-    )
+    is_import = arguments.out in SYSTEMS
+    students, remarks, single, strays = _read_class(arguments)
     exercises = _exercises(arguments.exercise, students)
     points = _points(arguments, exercises) if exercises else {}
     maximums = {number: points.get(number) or points_of(lessons()[number]) for number in exercises}
@@ -77,7 +89,7 @@ def _grade(source: Path, roster: Path | None, arguments: argparse.Namespace) -> 
         )
     if arguments.decisions and exercises:
         students = with_decisions(Path(arguments.decisions), students, maximums)
-    warnings = _warn([*unmatched, *(line for one in students for line in file_warnings(one, exercises))])
+    warnings = _warn([*strays, *remarks, *_student_warnings(students, exercises, arguments)])
     if not exercises:
         names = " ".join(f"{lessons()[number].name}.py" for number in can_be_graded())
         raise ConfigError(f"no submission has a file that can be graded; expected one of: {names}")
@@ -93,27 +105,73 @@ def _grade(source: Path, roster: Path | None, arguments: argparse.Namespace) -> 
         warnings += _warn([NO_KERNEL_SANDBOX])
     grades = _grade_with_progress(students, exercises, arguments)
     warnings += _warn([*stop_warnings(grades), *twist_warnings(grades), *late_warnings(grades)])
+    is_canvas = arguments.out == "canvas" or any("canvas" in one.row.fields for one in students)
+    warnings += _warn(missing_warnings(grades, is_canvas=is_canvas, all_are_due=bool(arguments.exercise)))
     texts = {name: write(grades, single=single) for name, write in FORMATS.items()}
+    marks: dict[str, str] = {}
     if gradebook is not None:
-        sums = {student.id: total(one.points for one in own) for student, own in by_student(grades)}
-        warnings += _warn(gradebook.leave_out([one.student.id for one in grades if one.is_undecided]))
-        warnings += _warn(gradebook.lowering_warnings(sums))
-        texts[arguments.out] = gradebook.text(sums)
+        texts[arguments.out], marks, changes = gradebook.filled_in(grades)
+        warnings += _warn(changes)
+    warnings += _warn(_return_warnings(grades) if arguments.into else [])
     texts["html"] = html(grades, single=single, warnings=warnings, note=note)
     if arguments.into:
         files = {FILES.get(name, f"{name}.csv"): text for name, text in texts.items()}
-        files |= {OPEN_CASES: open_cases(grades), RECORD: _record(arguments, maximums)}
-        files |= {f"{FEEDBACK_DIRECTORY}/{name}": text for name, text in feedback(grades).items()}
-        _write_all(Path(arguments.into), files)
+        files |= {OPEN_CASES: open_cases(grades, strays), RECORD: _record(arguments, maximums)}
+        _write_all(Path(arguments.into), {**files, **_feedback(grades, marks)})
     print(texts[arguments.out], end="")
     return Exit.OK
+
+
+def _student_warnings(
+    students: list[Student], exercises: list[int], arguments: argparse.Namespace
+) -> Iterator[str]:
+    """Yield the warnings about the students' files, groups and twists, which need no check."""
+    for student in students:
+        yield from file_warnings(student, exercises)
+    yield from group_warnings(students)
+    needs_twists = arguments.twists and any(lessons()[number].exercise.twists for number in exercises)
+    if needs_twists and (names := ", ".join(student.id for student in students if not student.twist)):
+        yield f"graded on standard Raft, because no twist was found in {arguments.twists}: {names}"
+
+
+def _feedback(grades: list[Grade], marks: Mapping[str, str]) -> dict[str, str | bytes]:
+    """Return the file of each student's feedback, and the archive for Canvas or Moodle, by name."""
+    texts = [(student, feedback(own, marks.get(student.id, ""))) for student, own in by_student(grades)]
+    names = feedback_files(student for student, _ in texts)
+    files: dict[str, str | bytes] = {f"{FEEDBACK_DIRECTORY}/{next(names)}": text for _, text in texts}
+    if addressed := {one.address.name: text for one, text in texts if one.address and one.address.name}:
+        files[FEEDBACK_ARCHIVE] = archive(addressed)
+    return files
+
+
+def _return_warnings(grades: list[Grade]) -> Iterator[str]:
+    """Name the students whose feedback the archive lacks, if the submissions are from Canvas or Moodle."""
+    if not any(one.student.address for one in grades):
+        return
+    left_out = defaultdict[str, list[str]](list)
+    for student, own in by_student(grades):
+        address = student.address or Address(problem="the download has no file in their name")
+        has_comment = any(decision.comment for decision in student.decisions.values())
+        if address.problem and (has_comment or not is_absent(own)):
+            left_out[address.problem].append(student.id)
+    for problem, names in left_out.items():
+        yield (
+            f"{FEEDBACK_ARCHIVE} has no feedback for {', '.join(names)}, because {problem}; "
+            f"send each their file from {FEEDBACK_DIRECTORY}/"
+        )
 
 
 def _record(arguments: argparse.Namespace, maximums: Mapping[int, float]) -> str:
     """Return how to repeat this grading: the command without its salt, and the versions."""
     words = ["raftkv", "grade", arguments.directory, "--exercise", ",".join(map(str, maximums))]
     words += ["--points", ",".join(f"{number}={total([points])}" for number, points in maximums.items())]
-    for name in ("roster", "decisions", "out", *(["assignment"] if arguments.out in SYSTEMS else [])):
+    for name in (
+        "roster",
+        "twists",
+        "decisions",
+        "out",
+        *(["assignment"] if arguments.out in SYSTEMS else []),
+    ):
         words += [f"--{name}", value] if (value := getattr(arguments, name)) else []
     words += [f"--{name}" for name in ("single", "partial", "scale") if getattr(arguments, name)]
     salt = "Add the same --salt, which is not recorded." if arguments.salt else "It had no --salt."
@@ -143,7 +201,8 @@ def _what_counts(exercises: list[int], maximum: float) -> str:
     """Name the exercises that are graded without ``--exercise``. The files cannot tell which ones are due."""
     return (
         f"Everything that was handed in counts: exercises {', '.join(map(str, exercises))}, "
-        f"with {maximum} points in total. To grade only what is due, pass --exercise."
+        f"with {maximum} points in total. A student who lacks some of them gets 0 for those. "
+        "To grade only what is due, pass --exercise."
     )
 
 
@@ -180,9 +239,10 @@ def _write_kit(directory: Path, arguments: argparse.Namespace) -> int:
         raise ConfigError("--kit needs either --exercise or --project")
     if (arguments.build or arguments.stage) and not arguments.project:
         raise ConfigError("--build and --stage need --project")
-    if arguments.roster or arguments.hand_out or arguments.into or arguments.decisions:
+    if arguments.roster or arguments.hand_out or arguments.twists or arguments.into or arguments.decisions:
         raise ConfigError(
-            "a kit grades one submission at a time, without --roster, --hand-out, --decisions or --into"
+            "a kit grades one submission at a time, "
+            "without --roster, --hand-out, --twists, --decisions or --into"
         )
     if arguments.salt and arguments.kit == "classroom":
         raise ConfigError(
@@ -215,12 +275,13 @@ def _warn(warnings: Iterable[str]) -> list[str]:
     return lines
 
 
-def _write_all(directory: Path, files: Mapping[str, str]) -> None:
+def _write_all(directory: Path, files: Mapping[str, str | bytes]) -> None:
     make_result_directory(directory, "--into")
     try:
         (directory / FEEDBACK_DIRECTORY).mkdir()
-        for name, text in files.items():
-            (directory / name).write_text(text, encoding="utf-8", errors="surrogateescape")
+        for name, content in files.items():
+            data = content.encode(errors="surrogateescape") if isinstance(content, str) else content
+            (directory / name).write_bytes(data)
     except OSError as error:
         raise ConfigError(f"cannot write to {directory}: {error.strerror}") from None
 

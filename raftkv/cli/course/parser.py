@@ -157,6 +157,8 @@ def _add_grade(subparsers: Any) -> None:
     add("--decisions", metavar="FILE", help=text)
     text = "print a roster that assigns each student a twist of exercise 14, instead of grading"
     add("--hand-out", action="store_true", help=text)
+    text = "take each student's twist from this file, which --hand-out has printed"
+    add("--twists", metavar="FILE", help=text)
     add(
         "--salt",
         default="",
@@ -172,8 +174,8 @@ def _add_grade(subparsers: Any) -> None:
     add(
         "--into",
         metavar="DIR",
-        help="also write each format, the open cases and each student's feedback to this new directory; "
-        "canvas or moodle only if --out names it",
+        help="also write each format, the open cases and each student's feedback to this new directory, "
+        "with feedback.zip for a download from Canvas or Moodle; canvas or moodle only if --out names it",
     )
     add(
         "--partial",

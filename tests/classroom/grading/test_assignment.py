@@ -7,11 +7,10 @@ import pytest
 
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading import autograder, similarity
-from raftkv.classroom.grading.formats import feedback
-from raftkv.classroom.grading.judge import Grade
-from raftkv.classroom.grading.roster import Student, is_undecided, read_class
+from raftkv.classroom.grading.formats import feedback_files
+from raftkv.classroom.grading.roster import Student, read_class
 from raftkv.cli.main import main
-from tests.classroom.grading.submissions import answers_to, hand_in
+from tests.classroom.grading.submissions import answers_to, hand_in, is_undecided
 
 pytestmark = pytest.mark.slow
 
@@ -79,8 +78,8 @@ def test_points_for_an_exercise_that_is_not_graded_are_refused(capsys):
 
 
 def test_no_two_students_share_a_feedback_file():
-    grades = [Grade(Student(name, "", Path()), 2, "", 4, 4) for name in ("Al", "al", "a.l", "a/l", "../..")]
-    assert list(feedback(grades)) == ["Al.txt", "al_.txt", "a_l.txt", "a_l_.txt", "_____.txt"]
+    students = [Student(name, "", Path()) for name in ("Al", "al", "a.l", "a/l", "../..")]
+    assert list(feedback_files(students)) == ["Al.txt", "al_.txt", "a_l.txt", "a_l_.txt", "_____.txt"]
 
 
 def test_a_classmates_stub_changes_no_maximum(capsys):
@@ -97,9 +96,9 @@ def test_a_classmates_stub_changes_no_maximum(capsys):
 def test_a_subfolder_with_a_classmates_name_does_not_replace_their_answer(folder):
     hand_in(Path("class"), {"ida": "mine = 1", f"{folder}/ida": "other = 1"})
     Path("roster.csv").write_text("student\nida\nnils\n")
-    (ida, _), warnings, _ = read_class(Path("class"), Path("roster.csv"))
+    (ida, _), warnings, _, strays = read_class(Path("class"), Path("roster.csv"))
     assert ida.answers[2].source == "mine = 1"
-    assert any(warning.startswith(folder) and "not graded" in warning for warning in warnings)
+    assert any(warning.startswith(folder) and "not graded" in warning for warning in (*warnings, *strays))
 
 
 def test_a_students_folder_hands_in_nothing_for_a_classmate():

@@ -40,10 +40,10 @@ class Canvas:
             )
         Path("gradebook.csv").write_text("\n".join(map(",".join, rows)), encoding="utf-8")
 
-    def grade(self, directory, exercises, title, roster="gradebook.csv"):
+    def grade(self, directory, exercises, title, roster="gradebook.csv", *options):
         """Return the imported grades by login, and the lines on stderr."""
         self.export()
-        flags = ["--exercise", exercises, "--roster", roster, "--salt", "secret", "--scale"]
+        flags = ["--exercise", exercises, "--roster", roster, "--salt", "secret", "--scale", *options]
         assert main(["grade", directory, *flags, "--out", "canvas", "--assignment", title]) == 0
         output, errors = self._capsys.readouterr()
         imported = {row[3]: row[5] for row in list(csv.reader(output.splitlines()))[2:]}
@@ -54,7 +54,7 @@ class Canvas:
 def submit(directory, login, answers):
     """Put the browser's download into a directory, under the name that Canvas gives it."""
     Path(directory).mkdir(exist_ok=True)
-    with ZipFile(f"{directory}/{login}_{IDS[login]}_9_raftkv-answers.zip", "w") as archive:
+    with ZipFile(f"{directory}/{login}_{IDS[login]}_9{IDS[login]}_raftkv-answers.zip", "w") as archive:
         for number, source in answers.items():
             archive.writestr(f"{lessons()[number].name}.py", source)
 
@@ -72,17 +72,22 @@ def test_two_weeks_a_regrade_and_a_twist(tmp_path, monkeypatch, capsys):
     submit("week1", "anna", right(0, 2, 14))
     submit("week1", "bert", right(0) | {1: "wrong"})
     submit("week1", "cleo", {0: "wrong"})
-    imported, (absent,) = canvas.grade("week1", "0-1", "Week 1")
-    assert imported == {"anna": "40", "bert": "40", "cleo": "0", "dora": "0"}
-    assert "dora; the import gives them 0" in absent
+    imported, (missing, absent) = canvas.grade("week1", "0-1", "Week 1")
+    assert imported == {"anna": "40", "bert": "40", "cleo": "0"}
+    assert "0 for: anna (exercise 1), cleo (exercise 1)" in missing and "found for: dora;" in absent
 
     # Each download still holds the first week's answers.
     canvas.grades["Week 2"]["dora"] = "EX"
     submit("week2", "anna", right(0, 2, 14))
     submit("week2", "bert", right(0, 1) | wrong_vote)
-    imported, (absent, excused) = canvas.grade("week2", "2", "Week 2")
+    Path("zeros.csv").write_text("student,exercise,points\n*,,0\n", encoding="utf-8")
+    imported, (absent, excused) = canvas.grade(
+        "week2", "2", "Week 2", "gradebook.csv", "--decisions=zeros.csv"
+    )
     assert imported == {"anna": "100", "bert": "0", "cleo": "0"}
-    assert "cleo; the import gives them 0" in absent and "dora (EX); they are left out" in excused
+    assert (
+        "as 0, for: cleo, dora;" in absent and "left out of the import" in excused and "dora (EX" in excused
+    )
 
     # Cleo is late. Anna's second attempt is worse, and is graded with the whole export as the roster.
     submit("late", "cleo", right(0, 2))
@@ -102,8 +107,11 @@ def test_two_weeks_a_regrade_and_a_twist(tmp_path, monkeypatch, capsys):
     owner, copier = logins["witness"], logins["terms_in_turn"]
     for login in (owner, copier):
         submit("week4", login, {14: CLUSTER.twisted("witness").answer})
-    imported, (_absent, twisted) = canvas.grade("week4", "14", "Core", "twists.csv")
-    assert imported == dict.fromkeys(IDS, "0") | {owner: "100"}
+    canvas.grades["Core"][copier] = "50"  # twists.csv lacks this grade
+    imported, (twisted, _, lowered) = canvas.grade(
+        "week4", "14", "Core", "gradebook.csv", "--twists=twists.csv"
+    )
+    assert imported == {owner: "100", copier: "0"} and f"{copier} (from 50 to 0)" in lowered
     assert twisted.startswith(f"warning: {copier}: ")
     assert "under the twist terms_in_turn, but is right under the twist witness" in twisted
 
@@ -116,8 +124,9 @@ def test_a_roster_without_twists_gives_a_warning_for_each_right_twisted_answer(t
     hand_in(tmp_path, answers, "ex14_cluster.py")
     assert main(["grade", str(tmp_path)]) == 0
     output, errors = capsys.readouterr()
-    assert [row["points"] for row in csv.DictReader(output.splitlines())] == ["0"] * 4
-    for twist, line in zip(("terms_in_turn", "weighted_votes"), errors.splitlines(), strict=True):
+    assert [row["points"] for row in csv.DictReader(output.splitlines())] == ["", "0", "0", "0"]
+    *twisted, _absent = errors.splitlines()
+    for twist, line in zip(("terms_in_turn", "weighted_votes"), twisted, strict=True):
         assert line.startswith(f"warning: {twist}: ")
         assert f"as standard Raft, but is right under the twist {twist}" in line
 

@@ -140,7 +140,7 @@ def test_ordinary_mistakes_are_reported_with_their_line_and_no_warning(tmp_path)
         "invented": "import math\nmath.max(1, 2)\n" + right,
         "unimported": "from math import *\n@override\ndef newest(): ...\n" + right,
         "default": "def newest(entry: Missing = missing): ...\n" + right,
-        "stub": lessons()[2].stub.read_text(encoding="utf-8"),
+        "stub": lessons()[2].stub.read_text(encoding="utf-8") + "# begun",
         "empty": "",
         "syntax": "print(f'{1}')\ndef f(:",
         "indent": "x = 1\n  y = 2\n",

@@ -76,7 +76,7 @@ def test_a_right_answer_with_a_bom_gets_its_points(tmp_path):
 @pytest.mark.parametrize("number", [0, 13])
 def test_exercises_that_read_the_text_of_an_answer_decode_it_too(number, tmp_path):
     lesson = lessons()[number]
-    source = (lesson.stub if number else lesson.solution).read_text(encoding="utf-8")
+    source = (lesson.stub if number else lesson.solution).read_text(encoding="utf-8") + "# begun\n"
     expected = verdicts(tmp_path, number, source.encode())[0]
     assert verdicts(tmp_path, number, SAVED["utf16"](source)) == (expected, expected)
 

@@ -1,7 +1,6 @@
 """Follow-up questions on right answers, and the detection of similar answers."""
 
 import ast
-import json
 import re
 from html import unescape
 from pathlib import Path
@@ -85,14 +84,9 @@ def test_questions_are_deterministic_and_hidden_from_students(tmp_path: Path) ->
     assert (len(anna), len(set(anna + bert)), cleo) == (KINDS, 2 * KINDS, ()), (
         "each student gets different questions"
     )
-    for form in ("csv", "junit"):
+    for form in ("csv", "junit", "gradescope"):
         assert "calls your" not in FORMATS[form](one, single=False)
-    tests = [
-        test
-        for all_ in json.loads(FORMATS["gradescope"](one, single=False)).values()
-        for test in all_["tests"]
-    ]
-    assert {test["visibility"] for test in tests if "calls your" in test["output"]} == {"hidden"}
+    assert '"hidden"' not in FORMATS["gradescope"](one[:1], single=True), "it would hide the student's total"
     assert all(anna[0].text[:40] in unescape(FORMATS[form](one, single=False)) for form in ("html", "review"))
 
 

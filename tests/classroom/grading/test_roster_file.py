@@ -7,9 +7,10 @@ from itertools import permutations
 import pytest
 
 from raftkv.classroom.grading.matching import RosterIndex
-from raftkv.classroom.grading.roster import find_students, hand_out
+from raftkv.classroom.grading.roster import find_students
 from raftkv.classroom.grading.roster_file import read_roster
 from raftkv.classroom.grading.spreadsheet import read_csv, write_csv
+from raftkv.classroom.grading.twists import hand_out
 from raftkv.errors import ConfigError
 from tests.classroom.grading.rosters import CANVAS, GERMAN_WORKSHEET, MOODLE_EXPORT, PLAIN, WORKSHEET
 
@@ -177,3 +178,10 @@ def test_handing_out_twists_keeps_all_that_identifies_a_student(kind, tmp_path):
     for old, new in zip(before, after, strict=True):
         assert new[:2] == old[:2] and new.fields == {**old.fields, "twist": new.fields["twist"]}
     assert hand_out(find_students(tmp_path, tmp_path / "roster.csv"), "pepper") == text
+
+
+def test_sid_is_a_column_and_also_a_login(tmp_path):
+    (ida,) = read(tmp_path, "First Name,Last Name,SID,Email\nIda,Fern,440071,ida@example.org\n")
+    assert (ida.id, ida.fields["number"]) == ("ida", "440071")
+    for text in ("sid\nanna\n", "sid,Sid\nanna,Anna\n", "student\nsid\nanna\n"):
+        assert [row.id for row in read(tmp_path, text)] == ["sid", "anna"]

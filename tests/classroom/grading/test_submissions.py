@@ -15,11 +15,13 @@ import pytest
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading import uploads
 from raftkv.classroom.grading.gradebooks import Gradebook, Target
-from raftkv.classroom.grading.roster import file_warnings, is_undecided, read_class
+from raftkv.classroom.grading.judge import grade as judge
+from raftkv.classroom.grading.roster import Decision, file_warnings, read_class
 from raftkv.classroom.grading.spreadsheet import write_csv
 from raftkv.classroom.site.builder import STUB_COMMANDS
 from raftkv.cli.main import main
 from tests.classroom.grading.rosters import CANVAS, GERMAN_WORKSHEET, MOODLE_EXPORT, PLAIN, WORKSHEET
+from tests.classroom.grading.submissions import is_undecided, without_sandbox
 
 pytestmark = pytest.mark.slow
 
@@ -54,9 +56,9 @@ def write(tmp_path, files, roster=None, *, packed=False):
 
 def matched(tmp_path, files, roster=None, *, packed=False):
     """Return the answers to exercise 2 by student, and all warnings as one text."""
-    students, warnings, _ = read_class(*write(tmp_path, files, roster, packed=packed))
+    students, warnings, _, strays = read_class(*write(tmp_path, files, roster, packed=packed))
     answers = {one.id: one.answers[2].source for one in students if 2 in one.answers}
-    lines = [*warnings, *(line for one in students for line in file_warnings(one, [2]))]
+    lines = [*strays, *warnings, *(line for one in students for line in file_warnings(one, [2]))]
     return {student: source for student, source in answers.items() if source}, "\n".join(lines)
 
 
@@ -301,7 +303,6 @@ TWINS = "login,name\nkim1,Kim Lee\nkim2,Kim Lee\n"
     [
         ({f"dora/{VOTE}": "D"}, PLAIN, {}, "dora is not graded: no login, id, e-mail address or name"),
         ({f"berta/{VOTE}": "B"}, PLAIN, {}, "(the closest is bert)"),
-        ({f"anna/{VOTE}": "A"}, PLAIN, {"anna": "A"}, "no submission was found for: bert"),
         ({f"Kim Lee/{VOTE}": "K"}, TWINS, {}, "several students on the roster: kim1 (line 2), kim2 (line 3)"),
         ({f"leekim_7_8_{VOTE}": "K"}, TWINS, {}, "several students on the roster"),
         ({f"Bert/{VOTE}": "1", f"BERT/{VOTE}": "2"}, PLAIN, {}, "it matches bert, but so does BERT"),
@@ -335,18 +336,25 @@ TWINS = "login,name\nkim1,Kim Lee\nkim2,Kim Lee\n"
         ),
         ({f"{one}/cs_4_25_{VOTE}": one for one in "ab"}, None, {"a": "a", "b": "b"}, "is taken as"),
         ({"ex02_vote_2025_03_final.py": "A"}, None, {"class": "A"}, "is taken as"),
-        ({f"mu\u0308lleranna_1001_5_{VOTE}": "A"}, PLAIN, {"anna": "A"}, "no submission was found for: bert"),
         ({"anna/solution.py": "A"}, PLAIN, {}, "not named after an exercise: anna/solution.py"),
         ({"m_1001_text.html": "A"}, CANVAS, {}, "not named after an exercise: m_1001_text.html"),
         ({"anna/work.zip": "PK"}, PLAIN, {}, "anna/work.zip (the archive cannot be read"),
         ({"anna.zip": zipped({VOTE: "A"}, ZIP_BZIP2)}, PLAIN, {}, "the file cannot be read"),
         ({"anna.zip": zipped({VOTE: "#" * 10**6})}, PLAIN, {}, "more than 100000 characters"),
-        ({f"anna/brownbert_1002_9_{VOTE}": "A"}, CANVAS, {"anna": "A"}, "no submission was found for: bert"),
     ],
 )
 def test_nothing_is_guessed_or_lost_silently(files, roster, answers, warning, tmp_path):
     found, warnings = matched(tmp_path, files, roster)
     assert found == answers and warning in warnings
+
+
+@pytest.mark.parametrize(
+    ("name", "roster"),
+    [("anna/{}", PLAIN), ("mu\u0308lleranna_1001_5_{}", PLAIN), ("anna/brownbert_1002_9_{}", CANVAS)],
+)
+def test_a_student_without_a_submission_is_named(name, roster, graded):
+    rows, warnings = graded({name.format("ex00_tape.py"): TAPE}, roster)
+    assert [row[-1] for row in rows[1:]] == [POINTS, ""] and "no answer was found for: bert;" in warnings
 
 
 @pytest.mark.parametrize("name", ["Kim Lee", "Participant"])
@@ -413,11 +421,10 @@ def test_canvas_gets_the_named_assignment_and_keeps_its_maximum(graded):
         ["Student", "ID", "SIS User ID", "SIS Login ID", "Section", "Raft (101)"],
         ["Points Possible", "", "", "", "", "10"],
         ["Müller, Anna", "1001", "S01", "anna", "CS 451", POINTS],
-        ["Brown, Bert", "1002", "S02", "bert", "CS 451", "0"],
     ]
     assert re.search("the assignment has 10; .*--exercise.*--scale", warnings)
     rows, _ = graded(ANNA, CANVAS, "--out", "canvas", "--assignment", "Raft (101)", "--scale", "--exercise=0")
-    assert [row[-1] for row in rows[1:]] == ["10", "10", "0"]
+    assert [row[-1] for row in rows[1:]] == ["10", "10"]
 
 
 def test_canvas_ids_come_from_the_download_if_the_roster_has_none(graded):
@@ -429,8 +436,8 @@ def test_canvas_ids_come_from_the_download_if_the_roster_has_none(graded):
 def test_the_moodle_worksheet_is_filled_in_without_its_comments(graded):
     rows, _ = graded(ANNA, WORKSHEET, "--out", "moodle", "--scale", "--exercise=0")
     expected = [row[:-1] for row in csv.reader(StringIO(WORKSHEET))]
-    expected[1][4], expected[2][4] = "100", "0"
-    assert rows == expected
+    expected[1][4] = "100"
+    assert rows == expected[:2]
 
 
 @pytest.mark.parametrize(
@@ -439,44 +446,46 @@ def test_the_moodle_worksheet_is_filled_in_without_its_comments(graded):
     ids=["nothing", "another week's stub", "another week"],
 )
 @pytest.mark.parametrize(
-    ("system", "roster", "grade"),
+    ("system", "roster"),
     [
-        ("canvas", CANVAS.replace("CS 451,,,", "CS 451,,EX,"), "EX"),
-        ("moodle", GERMAN_WORKSHEET.replace("Abgegeben,,", 'Abgegeben,"3,50",'), "3,50"),
+        ("canvas", CANVAS.replace("CS 451,,,", "CS 451,,EX,")),
+        ("moodle", GERMAN_WORKSHEET.replace("Abgegeben,,", 'Abgegeben,"3,50",')),
     ],
     ids=["canvas", "moodle"],
 )
-def test_a_student_without_an_answer_keeps_a_grade(files, system, roster, grade, graded):
+def test_a_student_without_an_answer_keeps_a_grade(files, system, roster, graded):
     rows, warnings = graded(ANNA | files, roster, "--exercise", "0", "--out", system, "--assignment", "Raft")
     assert POINTS in rows[-1] and "Anna" in str(rows[-1]) and "Bert" not in str(rows)
-    assert f"bert ({grade}); they are left out" in warnings and "gives them 0" not in warnings
+    assert "no answer was found for: bert;" in warnings
 
 
-def imported(tmp_path, files, roster, system="canvas", title="Raft", *, points=0, maximum=10, scale=False):
+def imported(
+    tmp_path, files, roster, system="canvas", title="Raft", *, points=0, maximum=10, scale=False, missing=None
+):
     """Return the last row of an import for exercise 2 in which all have the same points, and the warnings."""
     students = read_class(*write(tmp_path, files, roster)).students
+    students = [one._replace(decisions={None: Decision(missing)}) for one in students]
     gradebook = Gradebook(system, students, Target(title, [2], maximum, scale))
-    sums = {student.id: points for student in students}
-    return gradebook.text(sums).splitlines()[-1], gradebook.warnings + gradebook.lowering_warnings(sums)
-
-
-NO_ANSWER = "no answer to the graded exercises was found for"
+    with without_sandbox():
+        grades = [one._replace(points=0 if one.is_missing else points) for one in judge(students, [2], "")]
+    text, _marks, warnings = gradebook.filled_in(grades)
+    return text.splitlines()[-1], gradebook.warnings + warnings
 
 
 @pytest.mark.parametrize(
     ("source", "old_grade", "is_replaced", "warning"),
     [
-        (STUB, "7.00", True, f"{NO_ANSWER}: bert (was 7.00); the import gives them 0"),
-        (STUB, "0.00", True, f"{NO_ANSWER}: bert; the import gives them 0"),
-        (STUB, "EX", False, "bert (EX); they are left out"),
-        ("B", "EX", True, "replaces their excusal or other non-numeric grade: bert (EX)"),
+        (STUB, "7.00", False, ""),
+        (STUB, "", False, ""),
+        (STUB, "EX", False, ""),
+        ("B", "EX", True, "replaces their excusal or other non-numeric grade: bert (from EX to 0)"),
         ("B", "7.00", True, "lowers the grades of: bert (from 7.00 to 0)"),
         ("B", "0.00", True, ""),
         ("B", "-", True, ""),
     ],
     ids=lambda value: "stub" if value == STUB else None,
 )
-def test_a_submission_replaces_a_grade(source, old_grade, is_replaced, warning, tmp_path):
+def test_only_an_answer_replaces_a_grade(source, old_grade, is_replaced, warning, tmp_path):
     roster = CANVAS.replace("CS 451,,,", f"CS 451,,{old_grade},")
     row, warnings = imported(tmp_path, {f"anna/{VOTE}": "A", f"bert/{VOTE}": source}, roster)
     assert ("bert" in row) == is_replaced
@@ -500,10 +509,11 @@ def test_a_submission_replaces_a_grade(source, old_grade, is_replaced, warning, 
         ("Assignment: Week 1 (Feedback)", "Where is it?", False),
     ],
 )
-def test_an_absent_student_keeps_a_grade_in_moodles_export(header, cell, is_kept, tmp_path):
+def test_a_zero_for_a_missing_answer_replaces_no_grade_in_moodles_export(header, cell, is_kept, tmp_path):
     roster = f"Email address,{header}\nanna@example.edu,-\nbert@example.edu,{cell}\n"
-    row, (warning,) = imported(tmp_path, {f"anna/{VOTE}": "A"}, roster, "moodle", "Week 1")
-    assert ("bert" not in row, "keep their grades" in warning) == (is_kept, is_kept)
+    row, warnings = imported(tmp_path, {f"anna/{VOTE}": "A"}, roster, "moodle", "Week 1", missing=0)
+    assert ("bert" not in row) == is_kept
+    assert ["never lowers a grade" in line for line in warnings] == [True] * is_kept
 
 
 BERT = {f"bert/{VOTE}": "B"}
@@ -628,10 +638,10 @@ def test_only_a_roster_is_reported_to_lack_the_assignment(tmp_path):
     assert imported(tmp_path, files, None)[1] == []
 
 
-def test_the_grade_of_another_assignment_does_not_spare_a_student_the_0(graded):
-    rows, warnings = graded({"bert/ex00_tape.py": TAPE}, CANVAS, "--out", "canvas", "--assignment", "Raft")
-    assert [row[-1] for row in rows[2:]] == ["0", POINTS]
-    assert "anna; the import gives them 0" in warnings and warnings.count("anna") == 1
+def test_the_grade_of_another_assignment_does_not_spare_a_student_the_0(tmp_path):
+    roster = CANVAS.replace("CS 451,,,", "CS 451,5.00,,")
+    row, warnings = imported(tmp_path, {f"anna/{VOTE}": "A"}, roster, missing=0)
+    assert row.endswith("bert,CS 451,0") and not warnings
 
 
 @pytest.mark.parametrize("kind", ["canvas", "moodle"])
@@ -641,7 +651,7 @@ def test_a_name_from_a_download_is_not_imported_as_a_username(kind, graded):
     rows, _ = graded(files, roster, "--out", "canvas")
     assert (rows[0][3], rows[2][3]) == ("SIS Login ID", "")
     _, errors = graded(files, roster, "--out", "moodle", code=2)
-    assert "Moodle needs a username" in errors and "column twist" in errors
+    assert "Moodle needs a username" in errors and "this roster as --twists" in errors
 
 
 @pytest.mark.parametrize(("directory", "username"), [("anna_2", "anna_2"), ("Anna Müller", "")])
@@ -692,7 +702,7 @@ def test_other_rosters_give_a_file_for_the_moodle_gradebook(graded):
     [
         (GERMAN_WORKSHEET, ["--out", "moodle", "--exercise", "14"], "Moodle skips grades above its maximum"),
         (GERMAN_WORKSHEET, ["--out", "moodle", "--exercise", "14"], "check that --exercise names"),
-        ("student,twist\nanna,witness\n", ["--out", "canvas", "--scale", "--exercise=0"], "column twist"),
+        ("student,twist\nanna,witness\n", ["--out", "canvas", "--scale", "--exercise=0"], "as --twists"),
         ("name\nAnna\n", ["--out", "moodle"], "Moodle needs a username"),
         (PLAIN, ["--out", "canvas", "--scale", "--exercise=0"], "--scale needs the assignment's maximum"),
         (PLAIN, ["--scale"], "--scale needs --out"),
@@ -722,7 +732,7 @@ def test_results_go_only_into_a_new_or_empty_directory(into, code, graded, tmp_p
 def test_an_undecided_student_is_left_out_of_the_gradebook_with_a_warning(graded, tmp_path):
     files = {**ANNA, "bert/a/ex00_tape.py": "1", "bert/<b>/ex00_tape.py": "2"}
     rows, warnings = graded(files, CANVAS, "--out", "canvas", "--into", str(tmp_path / "out"))
-    assert [row[3] for row in rows[2:]] == ["anna"] and "sorted out: bert" in warnings
+    assert [row[3] for row in rows[2:]] == ["anna"] and "their open cases: bert" in warnings
     assert list(csv.reader(StringIO((tmp_path / "out/canvas.csv").read_text(encoding="utf-8")))) == rows
     page = (tmp_path / "out/class.html").read_text(encoding="utf-8")
     assert "<li>bert: exercise 0 is not graded" in page and "<b>" not in page
@@ -762,4 +772,4 @@ def test_an_answer_that_a_roster_of_two_encodings_does_not_match_gives_no_zero(i
     roster = "login,name\nzm1,Zoë Müller\n".encode() + "jn2,José Nuñez\n".encode("cp1252")
     (tmp_path / "roster.csv").write_bytes(roster)
     zoe, _ = read_class(tmp_path / "class", tmp_path / "roster.csv").students
-    assert is_undecided(zoe, 2) == is_answer
+    assert is_undecided(zoe, 2)

@@ -1,5 +1,6 @@
 """A zero needs a judged answer, and an answer that is plainly wrong gets one."""
 
+import os
 import subprocess
 import sys
 import sysconfig
@@ -13,7 +14,7 @@ from raftkv.classroom.card import Card
 from raftkv.classroom.claims import NO_VERDICT
 from raftkv.classroom.exercise import lessons
 from raftkv.classroom.grading import judge, supervisor
-from raftkv.classroom.grading.roster import is_undecided, read_class
+from raftkv.classroom.grading.roster import read_class
 from raftkv.classroom.script import Failure, Found
 from raftkv.cli.main import main
 from tests.classroom.grading.test_submissions import TAPE, write
@@ -52,22 +53,20 @@ def test_a_failure_of_raftkv_itself_is_no_grade(tmp_path, monkeypatch):
     assert grade.is_undecided
 
 
-@pytest.mark.parametrize(
-    ("stray", "is_doubt"),
-    [
-        ("Bob/ex02_vote.py", True),
-        ("bertt/ex02_vote.py", True),
-        ("Bob/voting.ipynb", True),
-        ("ex02_vote.py", True),
-        ("answers.rar", True),
-        ("results/grades.csv", False),
-    ],
-)
-def test_work_that_matches_nobody_may_be_that_of_anyone_without_an_answer(tmp_path, stray, is_doubt):
-    stub = lessons()[2].stub.read_text(encoding="utf-8")
-    files = {"anna/ex02_vote.py": VOTE, "cleo/ex02_vote.py": stub, "dora/ex00_tape.py": TAPE, stray: "work"}
-    students = read_class(*write(tmp_path, files, "student\nanna\nbert\ncleo\ndora\n")).students
-    assert [is_undecided(one, 2) for one in students] == [False, is_doubt, is_doubt, is_doubt]
+@pytest.mark.slow
+def test_a_setting_for_lazy_imports_changes_no_verdict(tmp_path):
+    files = {"anna/ex02_vote.py": VOTE, "bert/ex02_vote.py": f"from raftkv.raft import Mesage\n{VOTE}"}
+    source, _ = write(tmp_path, files)
+
+    def run(directory, *words):
+        command, environment = [sys.executable, "-m", "raftkv", *words], {"PYTHON_LAZY_IMPORTS": "all"}
+        return subprocess.run(
+            command, cwd=directory, env=os.environ | environment, capture_output=True, text=True, check=False
+        )
+
+    assert run(source, "grade", ".").stdout.splitlines()[1:] == ["anna,,4,4", "bert,,0,0"]
+    right, wrong = (run(source / name, "learn", "check", "2") for name in ("anna", "bert"))
+    assert (right.returncode, right.stderr, wrong.returncode, wrong.stderr) == (0, "", 1, "")
 
 
 @pytest.mark.e2e
