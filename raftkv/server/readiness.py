@@ -15,6 +15,7 @@ from typing import Final
 
 from raftkv.errors import NodeStopped, RequestTimedOut
 from raftkv.server.node.node import Node
+from raftkv.server.node.waiting import CATCHING_UP, wait_of
 from raftkv.server.state.cluster_version import WITH_STORAGE_IDS
 from raftkv.trace import Emit, NotReady
 
@@ -64,21 +65,7 @@ async def _report(node: Node, emit: Emit) -> None:
     logged, remind_at = "", 0.0
     while True:
         await asyncio.sleep(node.config.heartbeat_interval / 1000)
-        awaited = _awaited(node)
+        awaited = (wait_of(node) or CATCHING_UP).awaited
         if awaited != logged or clock() >= remind_at:
             emit(NotReady(awaited))
             logged, remind_at = awaited, clock() + REMINDER_SECONDS
-
-
-def _awaited(node: Node) -> str:
-    if not node.wal.has_space:
-        return "free space on the disk of its WAL"
-    if node.has_leader:
-        return "the cluster's latest entries to be committed, applied and stored here"
-    voters = node.status().configuration.voters
-    if not voters:
-        return f"the leader to contact it at {','.join(node.config.initial_advertise_peer_urls)}"
-    reached = sum(voter == node.member_id or node.connected_for(voter) is not None for voter in voters)
-    if 2 * reached > len(voters):
-        return "the election of a leader"
-    return f"a majority: it reaches {reached} of {len(voters)} voters"

@@ -3,7 +3,11 @@
 // command line can kill, pause or start a process, so for those the page shows the command. It simulates a crash by
 // cutting all links of a member, and adds the member's name to the recording's `crashed`.
 
-const PROCESS_COMMANDS = ["kill", "stop", "pause", "resume", "restart"];
+const PROCESS_COMMANDS = {
+  up: ["kill", "stop", "pause", "restart"],
+  paused: ["resume", "kill", "restart"],
+  down: ["restart"],
+};
 const NEEDS_TOKEN =
   "Faults need this cluster's token. Run `raftkv up` again, and open the address that it prints, which ends in #token=...";
 
@@ -191,13 +195,14 @@ function showFaults(members, recording, returnToPresent) {
     if (isApplied && cut) recording.crashed.add(name);
   }
 
-  // Show the command that kills a member, with buttons for the other process commands and for a simulated crash.
+  // Show the commands that apply to a member's process, and a button for a simulated crash.
   function showMember(name) {
     const isCrashed = recording.isCrashed(name);
     const crash = make("button", "alarm", isCrashed ? `bring ${name} back` : `crash ${name}`);
     crash.hidden = !members.about(name)?.chaos || !members.reachable().includes(name);
     crash.addEventListener("click", () => setCrashed(name, !isCrashed));
-    const buttons = PROCESS_COMMANDS.map((action) => {
+    const commands = (!isCrashed && PROCESS_COMMANDS[recording.stateOf(name)]) || PROCESS_COMMANDS.up;
+    const buttons = commands.map((action) => {
       const button = make("button", "", action);
       button.setAttribute("aria-label", `${action} ${name}`);
       button.addEventListener("click", () => {
@@ -206,7 +211,7 @@ function showFaults(members, recording, returnToPresent) {
       });
       return button;
     });
-    showCommand(`kill ${name}`);
+    showCommand(`${commands[0]} ${name}`);
     buttons[0].click();
     at("member-commands").append(crash, ` commands for ${name}:`, ...buttons);
     at("outcome").textContent = "Run it in a terminal, with your --data, if any.";

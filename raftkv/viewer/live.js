@@ -75,7 +75,7 @@
       setLive(true);
       wasDropped = true;
     }
-    showNotice(members.problem() || (wasDropped ? DROPPED : ""));
+    showNotice(members.problem() || (wasDropped && DROPPED) || (isPaused ? "" : members.waitText()));
     at("save").disabled = !steps.length;
     if (!steps.length && members.problem()) at("opinions").textContent = "no member is reachable";
   }

@@ -4,6 +4,8 @@ const LABEL = 104; // the width of the members' names; all these sizes are in pi
 const HEAD = 22; // the height of the row of indexes
 const MAX_CELL = 112; // the width of an entry
 
+const WITHHELD = "hidden until it has caught up";
+
 const indexOfEntry = ([index]) => index;
 const isCommand = ([, , kind]) => kind === "command";
 const isInternal = ([, , kind]) => kind === "internal"; // the members' own bookkeeping
@@ -33,8 +35,9 @@ function drawEntry(trace, state, index, x, y, width, height) {
   };
   if (!entry) {
     const isCompacted = index < state.first;
+    const reason = state.withholdsLog ? WITHHELD : "not recorded";
     return slot(
-      `index ${index}: ${isCompacted ? "compacted" : "not recorded"}`,
+      `index ${index}: ${isCompacted ? "compacted" : reason}`,
       box("absent"),
       write(isCompacted ? "S" : "?", "term", size * 1.5, size / 2),
     );
@@ -114,6 +117,10 @@ function drawLog(trace, lane, state, leader, offence, grid) {
   if (state.hasLog) write(state.note ?? `commit ${state.commit}`, "dim note", 0, 15);
   else if (state.state === "up") write("log not visible", "dim", LABEL + 4, 0);
 
+  if (state.withholdsLog && state.last && state.log.size === 0) {
+    write(`log to index ${state.last}, ${WITHHELD}`, "dim", LABEL + 4, 5);
+    return group;
+  }
   for (let index = low; index <= Math.min(high, state.last); index++) {
     group.append(drawEntry(trace, state, index, x(index), y, cell, box));
   }

@@ -99,8 +99,10 @@ function followMembers(recording, queueUpdate, onNewCluster) {
         if (one === home) onNewCluster();
         return;
       }
+      const isFirst = one.source === null;
       one.source = source;
       onFrame(one, frame);
+      if (isFirst && !cluster.get(at("asked").value)?.source) at("asked").value = one.name;
     };
     source.onerror = () => reconnect(true);
   }
@@ -203,6 +205,33 @@ function followMembers(recording, queueUpdate, onNewCluster) {
     );
   }
 
+  // Return the commands that end the faults, and that bring back the absent members if they are needed.
+  function cures(needsMembers) {
+    const inState = (state) =>
+      names().filter((name) => recording.stateOf(name) === state && !recording.isCrashed(name));
+    const commands = Object.entries({ resume: inState("paused"), restart: inState("down") })
+      .filter(([, absent]) => needsMembers && absent.length > 0)
+      .map(([command, absent]) => [command, ...absent].join(" "));
+    const { cuts, spans } = recording.trace;
+    return [...cuts, ...spans].some((fault) => fault.open) ? [...commands, "heal"] : commands;
+  }
+
+  // Return what members wait for, in their own words (raftkv/server/node/waiting.py), and what helps; or "". A
+  // member that has caught up is named only if no member has a majority, because the ring shows any other fault.
+  function waitText() {
+    const reporting = reachable().map((name) => cluster.get(name).about);
+    const lacksMajority = ({ wait }) => wait?.state === "no majority";
+    const waiting = reporting.filter((one) => one.wait && (!one.caught_up || reporting.every(lacksMajority)));
+    if (waiting.length === 0) return "";
+    const sentences = [...Map.groupBy(waiting, ({ wait }) => wait.awaited)].map(([awaited, group]) => {
+      const subject = group.map(({ name }) => name).join(", ");
+      return `${group.length > 1 ? "Each of " : ""}${subject} is waiting for ${awaited}.`;
+    });
+    const commands = cures(waiting.some(lacksMajority)).map((command) => `raftkv ${command}`);
+    if (commands.length > 0) sentences.push(`In a local cluster, go on with: ${commands.join("; ")}`);
+    return sentences.join(" ");
+  }
+
   // Without a member to ask, no request reaches a new cluster.
   function stop() {
     isStopped = true;
@@ -216,6 +245,7 @@ function followMembers(recording, queueUpdate, onNewCluster) {
     names,
     reachable,
     problem,
+    waitText,
     stop,
     get: (name) => cluster.get(name),
     urlOf: (name) => cluster.get(name)?.urls[0],

@@ -162,7 +162,7 @@ class Recording {
     const state = this.isCrashed(name) ? "down" : "up";
     const unconnected = this.#updateConnections(lane, frame.about);
     if (state === "up") for (const one of frame.messages ?? []) this.#message(lane, name, one, unconnected);
-    const { sees, revision } = frame.about ?? {};
+    const { sees, revision, caught_up } = frame.about ?? {};
     const entries = frame.entries ?? [];
     const add = entries.map((entry) => this.#place(entry));
     const isBeforePause = state === "up" && this.#postponePause(lane, t);
@@ -172,6 +172,7 @@ class Recording {
       ...(entries.length && { last: entries.at(-1)[0] }),
       ...(sees && { sees: sees.join(" ") }),
       ...(revision && { revision }),
+      ...(caught_up !== undefined && { withholdsLog: !caught_up }),
     };
     const known = this.#known[lane];
     const isNew = known.state !== values.state;

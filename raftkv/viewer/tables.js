@@ -28,7 +28,7 @@ function logTable({ lanes, steps, entries }, cursor) {
       return make("td", "gone", index <= state.snapshot ? "in the snapshot" : "compacted");
     }
     const entry = entries[state.log.get(index)];
-    if (!entry) return make("td", "gone", "not recorded");
+    if (!entry) return make("td", "gone", state.withholdsLog ? WITHHELD : "not recorded");
     const [, term, kind, text] = entry;
     const kinds = ["entry", termClass(term)];
     if (index <= state.commit) kinds.push("committed");

@@ -1,6 +1,7 @@
 """The live page when requests wait or are refused, and when the cluster changes behind its back."""
 
 import re
+from itertools import permutations
 
 import pytest
 from playwright.sync_api import expect
@@ -187,6 +188,33 @@ def test_the_keys_go_with_the_last_member(tab, page, cluster):
         cluster.up()
 
 
+def test_requests_go_to_the_first_member_that_returns(tab, page, cluster, tmp_path):
+    tab.click("put")
+    expect(page.locator("#key-rows")).to_contain_text("x")
+    cluster.down()
+    try:
+        expect(page.locator("#opinions")).to_have_text("no member is reachable")
+        page.select_option("#asked", "n1")
+        assert Here(tmp_path)("restart", "n2", "n3", "--data", str(cluster.layout.root)).returncode == 0
+        expect(page.locator("#as-of")).to_contain_text(re.compile(r"keys? on n[23]"))
+    finally:
+        cluster.up()
+    tab.leader()
+    tab.errors[:] = [error for error in tab.errors if not JOINING.search(error)]
+
+
+def test_only_a_cluster_without_any_majority_gets_a_notice(tab, page, cluster):
+    cluster.faults().partition([link for link in permutations(("n1", "n2", "n3"), 2) if "n1" in link])
+    expect(page.locator("#opinions")).to_contain_text("n1 reports: no leader")
+    expect(page.locator("#notice")).to_be_hidden()
+    cluster.faults().partition(list(permutations(("n1", "n2", "n3"), 2)))
+    expect(page.locator("#notice")).to_have_text(
+        re.compile(r"^Each of n1, n2, n3 is waiting for a majority.*: raftkv heal$")
+    )
+    cluster.faults().heal()
+    expect(page.locator("#notice")).to_be_hidden()
+
+
 def test_the_news_of_an_election_ends_with_its_winner(tab, page, cluster):
     caption = page.locator("#caption-text")
     old = tab.leader()
@@ -241,9 +269,18 @@ def test_a_member_that_starts_alone_shows_its_role_and_term_but_no_data(browser,
         page.goto(url)
         expect(page.locator("#opinions")).to_contain_text("n1 reports: no leader in term")
         expect(page.locator("#as-of")).to_contain_text("has not caught up")
+        expect(page.locator("#notice")).to_have_text(
+            re.compile(r"^n1 is waiting for a majority: it reaches 1 of 3 voters\. .*: raftkv restart n2 n3$")
+        )
+        expect(page.locator("[data-log=n1]")).to_contain_text("hidden until it has caught up")
+        expect(page.locator("[data-log=n1] .slot")).to_have_count(0)
+        page.click("#stage [data-member=n2]")
+        expect(page.locator("#command")).to_have_text("$ raftkv restart n2")
         assert "s3cret" not in page.content()
         assert command("up").returncode == 0
         expect(page.locator("#as-of")).to_contain_text("1 key on n")
+        expect(page.locator("[data-log=n1] .slot", has_text="x=s3cret")).to_be_attached()
+        expect(page.locator("#notice")).to_be_hidden()
 
 
 def test_the_main_path_works_in_firefox(cluster, tmp_path):
