@@ -1,10 +1,10 @@
-"""Early elections, when the leader's process has exited or a new cluster has no leader yet."""
+"""Early elections, when the leader's process has exited or a cluster that starts has no leader yet."""
 
 import pytest
 
 from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreCluster
 from raftkv.raft import PeerEvent, Role, make_core
-from raftkv.raft.messages import PreVoteReply, RequestPreVote
+from raftkv.raft.messages import PreVoteReply, RequestPreVote, RequestVote
 from tests.raft.single import Single, of
 
 pytestmark = pytest.mark.quick
@@ -78,11 +78,45 @@ def test_wrong_hint_does_not_disrupt_the_cluster() -> None:
 
 
 @pytest.mark.parametrize("term", [1, 2])
-def test_voter_of_a_new_cluster_campaigns_soon_after_connecting(term: int) -> None:
-    """A new cluster has never had a leader, so there is no reason to wait for one."""
+def test_voter_that_starts_campaigns_soon_after_connecting(term: int) -> None:
+    """The others may have started too, and then there is no leader to wait for."""
     one = Single(make_core, (1,), term=term)
     one.core.report(3, PeerEvent.CONNECTED)
-    assert len(of(RequestPreVote, one.tick(SOON))) == (2 if term == 1 else 0)
+    assert len(of(RequestPreVote, one.tick(SOON))) == 2
+
+
+def test_voter_that_has_joined_an_election_does_not_disturb_it_after_connecting() -> None:
+    one = Single(make_core, (1,), term=2)
+    one.core.step(RequestVote(2, 1, 3, 9, 2, False))
+    one.core.report(3, PeerEvent.CONNECTED)
+    assert of(RequestPreVote, one.tick(ELECTION_TICKS - 1)) == []
+
+
+def test_pre_candidate_asks_again_soon_when_a_peer_returns() -> None:
+    """That peer may have a shorter log, so that its own early PreVote fails."""
+    one = Single(make_core, (1,), term=2)
+    one.core.step(RequestVote(2, 1, 3, 9, 2, False))
+    while not of(RequestPreVote, one.tick()):
+        assert one.status.role is Role.FOLLOWER
+    one.core.report(3, PeerEvent.CONNECTED)
+    assert len(of(RequestPreVote, one.tick(SOON))) == 2
+
+
+@pytest.mark.parametrize("size", [2, 3, 5])
+def test_restarted_follower_does_not_depose_a_healthy_leader(size: int) -> None:
+    group = CoreCluster(size)
+    group.timeout(1)
+    group.stabilize()
+    term = group.members[1].status.term
+    group.crash(2)
+    group.restart(2)
+    group.report(2, 1, PeerEvent.CONNECTED)
+    group.tick(2, SOON)
+    assert group.members[2].status.role is Role.PRE_CANDIDATE
+    group.stabilize()
+    group.tick(1)
+    group.stabilize()
+    assert {(one.status.leader, one.status.term) for one in group.members.values()} == {(1, term)}
 
 
 def test_single_voter_campaigns_on_its_first_tick() -> None:

@@ -25,8 +25,9 @@ class Clock:
 
     async def run(self) -> None:
         """Tick until cancelled. Ticks that are missed during a stall are not replayed."""
-        interval = self._interval_seconds
-        due = self._now() + interval
+        interval, status = self._interval_seconds, self._core.status()
+        is_only_voter = status.configuration.voters == (status.node_id,)  # its first tick elects it
+        due = self._now() + (0.0 if is_only_voter else interval)
         while True:
             await asyncio.sleep(max(0.0, due - self._now()))
             late = self._now() - due
