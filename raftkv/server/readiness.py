@@ -4,7 +4,7 @@ As in etcd, a member is ready once it has caught up with a leader that has a maj
 shows its name and client URLs. The cluster must also have recorded its data directory: only then does its
 vote count, and can a learner be promoted.
 
-Unlike etcd, a member accepts clients earlier, so that its status is available without a majority. The read
+Unlike etcd, a member answers HTTP earlier, so that its status is available without a majority. The read
 barrier here opens the gate (``api/gate.py``) for all other requests, unless one of them has done so.
 """
 
@@ -15,8 +15,9 @@ from typing import Final
 
 from raftkv.errors import NodeStopped, RequestTimedOut
 from raftkv.server.node.node import Node
-from raftkv.server.node.waiting import CATCHING_UP, wait_of
+from raftkv.server.node.waiting import wait_of
 from raftkv.server.state.cluster_version import WITH_STORAGE_IDS
+from raftkv.text.waits import CATCHING_UP
 from raftkv.trace import Emit, NotReady
 
 FIRST_POLL_SECONDS: Final = 0.002

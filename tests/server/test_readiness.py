@@ -1,5 +1,6 @@
 """The ready line comes once a member has caught up with a majority. The peers use unix sockets."""
 
+import asyncio
 import time
 from pathlib import Path
 
@@ -8,6 +9,8 @@ import pytest
 from raftkv.schema.cluster import MemberAddRequest
 from raftkv.schema.kv import PutRequest
 from raftkv.schema.lease import LeaseGrantRequest
+from raftkv.server.api import listener
+from raftkv.server.api.grpc import frames
 from raftkv.server.config import Config
 from raftkv.server.service.cluster import ClusterService
 from raftkv.trace import ReadyToServe
@@ -60,6 +63,52 @@ async def test_a_member_is_not_ready_without_a_majority(member):
     await logged(READY, a)
     assert ("unix://a:0",) in [tuple(one.client_urls) for one in a.server.node.members()]
     assert (await a.server.node.propose(LeaseGrantRequest(60, 7))).TTL == 60
+
+
+async def open_http2(first_frames=b""):
+    reader, writer = await asyncio.open_unix_connection("a:0")
+    writer.write(
+        frames.PREFACE + frames.frame(frames.FrameType.SETTINGS, 0, frames.CONNECTION) + first_frames
+    )
+    return reader, writer
+
+
+async def test_a_grpc_client_gets_no_answer_to_its_preface_until_the_member_is_ready(member):
+    a = await member("a")
+    await a.serving()
+    clients = a.server.clients
+    reader, writer = await open_http2()
+    answer = asyncio.create_task(reader.readexactly(frames.FRAME_HEADER_BYTES))
+    await until(lambda: answer.done() or any(one.is_held for one in clients._undecided))
+    clients._sweep(asyncio.get_running_loop().time() + 2 * a.server.config.max_header_seconds)
+    await logged("waiting for a majority", a)
+    assert not answer.done()
+    await member("b")
+    assert (await answer)[3] == frames.FrameType.SETTINGS
+    assert READY in a.lines.getvalue()
+    writer.close()
+
+
+GET_READYZ = frames.frame(frames.FrameType.HEADERS, 5, 1, b"\x82\x86\x04\x07/readyz\x01\x01a")
+"""A request as curl sends it, without waiting for the server's settings."""
+
+PINGS = frames.frame(frames.FrameType.PING, frames.Flag.ACK, 0, bytes(8)) * (listener.MAX_HELD_BYTES // 8)
+
+
+@pytest.mark.parametrize("is_late", [False, True], ids=["with the preface", "while it is held"])
+@pytest.mark.parametrize(
+    ("sent", "expected"), [(GET_READYZ, b"not caught up"), (PINGS, b"\0\0\0\4\1")], ids=["request", "flood"]
+)
+async def test_an_http2_client_that_does_not_wait_is_served_before_that(member, sent, expected, is_late):
+    a = await member("a")
+    await a.serving()
+    reader, writer = await open_http2(b"" if is_late else sent)
+    if is_late:
+        await until(lambda: any(one.is_held for one in a.server.clients._undecided))
+        writer.write(sent)
+    await reader.readuntil(expected)
+    assert READY not in a.lines.getvalue()
+    writer.close()
 
 
 async def test_a_new_member_is_ready_once_its_log_is_on_its_disk(member):

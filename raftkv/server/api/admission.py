@@ -71,7 +71,7 @@ class Admission:
         """Let a call wait at the gate. Only then does the member know whether its credentials matter."""
         check_learner(self._node, message)
         self._check_options(options)
-        await gate.wait_for_call(self._node, type(message), message)
+        await gate.wait_for_call(self._node, type(message))
         return await self.begin(call, message, options)
 
     async def _answer_user[R](self, call: Unary[R], message: R, options: CallOptions) -> object:
@@ -96,7 +96,7 @@ class Admission:
         """Put a streaming method behind the gate. Its argument is one request, or a stream of them."""
 
         async def once_caught_up(argument: R) -> AsyncGenerator[Any]:
-            await gate.wait_for_call(self._node, method.request, argument)
+            await gate.wait_for_call(self._node, method.request)
             if method.kind is Kind.SERVER_STREAM:
                 self.check(argument)  # the transport has checked it against the stale state
             async with aclosing(call(argument)) as responses:

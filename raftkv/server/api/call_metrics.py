@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from types import TracebackType
 from typing import Self
 
-from raftkv.errors import NotSupportedForLearner, RaftKvError, TooManyBackups, TooManyRequests, TooManyStreams
+from raftkv.errors import NotSupportedForLearner, RaftKvError, TooManyRequests, TooManyStreams
 from raftkv.schema.methods import METHODS, Method
 from raftkv.server.api.status import DEADLINE_EXCEEDED, Status, learner_refusal, status_of, unavailable
 from raftkv.server.runtime.gc import forget_frames
@@ -60,8 +60,8 @@ def _count_error(error: RaftKvError | TimeoutError, metrics: Metrics) -> Status:
 
 
 def is_overloaded(error: Exception) -> bool:
-    """Return whether a stream hit a limit and could resume at another member. A backup cannot resume."""
-    return isinstance(error, TooManyStreams | TooManyRequests) and not isinstance(error, TooManyBackups)
+    """Return whether a stream hit a limit and could resume at another member."""
+    return isinstance(error, TooManyStreams | TooManyRequests)
 
 
 class CallCounts:

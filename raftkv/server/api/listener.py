@@ -3,6 +3,11 @@
 Each connection starts as a ``ProtocolDetector``, which reads until it can identify the protocol. It then
 becomes an ``HttpConnection`` or an ``Http2Connection``. The listener limits the number of connections, the
 size of request headers, and the time that a client may take to send them.
+
+A gRPC client sends no call before the server has answered its HTTP/2 preface, and meanwhile uses its other
+endpoints. So a member that starts holds that answer back until it is ready, as etcd does. Closing the
+connection instead would fail the calls that wait for a whole cluster to restart. Browsers and curl, which
+choose HTTP/2 over TLS, send their first request without waiting, and are answered at once.
 """
 
 import asyncio
@@ -22,7 +27,7 @@ from raftkv.platform.limits import MAX_OPEN_FILES, open_file_limit
 from raftkv.platform.network import duplicate_socket
 from raftkv.server.api.grpc.calls import is_grpc
 from raftkv.server.api.grpc.connection import Http2Connection, StreamQuota
-from raftkv.server.api.grpc.frames import PREFACE
+from raftkv.server.api.grpc.frames import PREFACE, has_request
 from raftkv.server.api.grpc.headers import Headers
 from raftkv.server.api.grpc.http2 import BudgetOf, Handler, Http2Requests, small_budget
 from raftkv.server.api.grpc.stream import StartCall
@@ -48,6 +53,9 @@ MAX_TLS_WARNINGS = 16
 
 WARNING_SECONDS = 60.0
 """Minimum interval between two warnings that a connection was turned away."""
+
+MAX_HELD_BYTES = 1024
+"""Bytes that a connection may send while it is held. A preface has about 100; with more, it is served."""
 
 BACKLOG = 1024
 
@@ -92,6 +100,7 @@ class ProtocolDetector(asyncio.Protocol):
         self._serves = serves
         self._data = b""
         self._is_rejected = False
+        self.is_held = False
         self.opened = now
         self.transport: asyncio.Transport | None = None
 
@@ -117,8 +126,10 @@ class ProtocolDetector(asyncio.Protocol):
             return
         assert self.transport is not None
         if self._data.startswith(PREFACE):
-            self._listener.forget(self)
-            self._listener.serve_http2(self.transport, self._data, self._serves)
+            self.is_held = self._listener.holds_grpc and self._may_be_waiting_grpc_client()
+            if not self.is_held:
+                self._listener.forget(self)
+                self._listener.serve_http2(self.transport, self._data, self._serves)
         elif Serves.HTTP in self._serves:
             self._listener.forget(self)
             self._listener.serve_http(self.transport, self._data)
@@ -127,6 +138,11 @@ class ProtocolDetector(asyncio.Protocol):
                 b"HTTP/1.0 501 Not Implemented\r\nContent-Length: %d\r\n\r\n%s" % (len(GRPC_ONLY), GRPC_ONLY)
             )
             self._is_rejected = True
+
+    def _may_be_waiting_grpc_client(self) -> bool:
+        return (
+            Serves.GRPC in self._serves and len(self._data) <= MAX_HELD_BYTES and not has_request(self._data)
+        )
 
 
 class ClientListener:
@@ -169,6 +185,14 @@ class ClientListener:
         self._quota = StreamQuota(limits.calls)
         self._sweeper: asyncio.Task[None] | None = None
         self._acceptors: list[TlsAcceptor[ProtocolDetector]] = []
+        self.holds_grpc = False
+        """Whether gRPC clients get no answer to their preface, until ``release_grpc``."""
+
+    def release_grpc(self) -> None:
+        """Serve the connections that are held, and hold no more."""
+        self.holds_grpc = False
+        for connection in [one for one in self._undecided if one.is_held]:
+            connection.data_received(b"")
 
     def forget_heads(self) -> None:
         """Turn off the fast path for future connections."""
@@ -380,7 +404,8 @@ class ClientListener:
     def _sweep(self, now: float) -> None:
         """Close connections that are idle, or too slow to send their headers or to read."""
         for undecided in list(self._undecided):
-            if now - undecided.opened > self._limits.header_seconds and undecided.transport is not None:
+            is_late = now - undecided.opened > self._limits.header_seconds and not undecided.is_held
+            if is_late and undecided.transport is not None:
                 self._limits.on_reject("max-header-seconds")
                 undecided.transport.abort()
         assert self._http is not None

@@ -67,9 +67,10 @@ _FIXED: dict[type[errors.RaftKvError], Status] = {
     errors.UnhealthyCluster: Status(14, 503, "etcdserver: unhealthy cluster"),
     errors.NotSupportedForLearner: Status(14, 503, "etcdserver: rpc not supported for learner"),
     errors.NotCaughtUp: Status(14, 503, "raftkv: this member has not caught up with a leader yet"),
+    # etcdctl would repeat Unavailable for ever, at the only endpoint that it takes for a backup
     errors.BackupNotCaughtUp: Status(
-        14,
-        503,
+        9,
+        400,
         "raftkv: this member has not caught up with a leader yet, so its backup could lack writes. "
         "If no majority can return, stop the member and run: raftkv snapshot save FILE --data-dir DIR",
     ),

@@ -16,17 +16,14 @@ class CatchUp:
     """A member's progress since its start."""
 
     def __init__(self, core: Consensus, machine: Machine) -> None:
-        status = core.status()
         self._core = core
         self._machine = machine
         self.is_complete = False
         """Whether a read barrier has been passed, so that the state has all commits from before the start."""
-        self.is_joining = status.node_id not in (*status.configuration.members, *status.configuration.removed)
-        """Whether the store is still empty, or in a state from before this member was added."""
 
     def complete(self) -> None:
         """Record that the member has passed a read barrier."""
-        self.is_complete, self.is_joining = True, False
+        self.is_complete = True
 
     @property
     def is_enabling_auth(self) -> bool:

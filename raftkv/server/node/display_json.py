@@ -11,8 +11,8 @@ from typing import Any
 
 from raftkv.raft import Configuration, Entry
 from raftkv.schema.base import Kind
-from raftkv.server.node.display import kind_name
-from raftkv.server.node.entries import DecodedEntry, decode_entry
+from raftkv.server.node.display import NameOf, entry_text, kind_name
+from raftkv.server.node.entries import DecodedEntry, change_text, decode_entry
 from raftkv.server.state.membership import MemberChange, MemberInfo
 
 MAX_SHOWN_BYTES = 256
@@ -88,6 +88,12 @@ def entry_json(entry: Entry) -> dict[str, Any]:
         "kind": kind_name(entry.kind),
     }
     return {**fixed, **_content_json(decode_entry(entry.kind, entry.data))}
+
+
+def described_entry(entry: Entry, name_of: NameOf) -> dict[str, Any]:
+    """Return ``entry_json``, with the entry as a line of ``text``."""
+    text, change = entry_text(entry, name_of), change_text(entry, name_of)
+    return {**entry_json(entry), "text": f"{change}: {text}" if change else text}
 
 
 def _content_json(entry: DecodedEntry) -> dict[str, Any]:

@@ -487,8 +487,6 @@ class Node:
         self.compactor.applied()
         if self.watches.behind:
             self.watchers_behind.set()
-        if self.catch_up.is_joining and self.is_published:
-            self.catch_up.is_joining = False  # it proposed that entry itself, after its addition
         if applied.index >= self._recovered_index and not self._recovered.is_set():
             self._waiters.stay_ahead_of(*self.machine.sessions.newest(self.member_id))
             self._recovered.set()

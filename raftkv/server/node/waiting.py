@@ -1,24 +1,13 @@
 """The reason why a member cannot serve requests yet, for its log, the live page and the commands."""
 
-from typing import Final, NamedTuple
-
 from raftkv.server.node.node import Node
-
-
-class Wait(NamedTuple):
-    """A member's ``state`` in two words, and the words that follow "waiting for" in a sentence about it."""
-
-    state: str
-    awaited: str
-
-
-CATCHING_UP: Final = Wait("catching up", "the leader's latest entries: it is catching up")
+from raftkv.text.waits import CATCHING_UP, DISK_FULL, Wait
 
 
 def wait_of(node: Node) -> Wait | None:
     """Return what the member waits for, or None if it has a leader and has caught up since its start."""
     if not node.catch_up.is_complete and not node.wal.has_space:
-        return Wait("disk full", "free space on the disk of its WAL")
+        return DISK_FULL
     if node.has_leader:
         return None if node.catch_up.is_complete else CATCHING_UP
     voters = node.status().configuration.voters
@@ -29,3 +18,9 @@ def wait_of(node: Node) -> Wait | None:
     if 2 * reached > len(voters):
         return Wait("no leader", "the election of a leader")
     return Wait("no majority", f"a majority: it reaches {reached} of {len(voters)} voters")
+
+
+def wait_json(node: Node) -> dict[str, object]:
+    """Return whether the member has ``caught_up`` since its start, and its ``wait`` or None."""
+    wait = wait_of(node)
+    return {"caught_up": node.catch_up.is_complete, "wait": wait and wait._asdict()}

@@ -64,11 +64,7 @@ async def inspect(
     ``records`` keeps the decoded records. ``written`` means that a process may be writing to the log. Raises
     StorageError if there is no log, and FormatTooNew.
     """
-    found = await _read(disk, wal, records=records)
-    for _ in range(MAX_REREADS if written else 0):
-        if found.corruption is None:
-            break
-        found = await _read(disk, wal, records=records)
+    found = await inspect_wal(disk, wal, records=records, written=written)
     directory = SnapshotReader(disk, snapshots)
     found.wrongly_marked = await directory.wrongly_marked(found.log.replay.snapshots)
     names = await disk.list(snapshots) if found.log.replay.snapshots else []
@@ -81,6 +77,16 @@ async def inspect(
                     pass
         except SnapshotDamaged as error:
             found.bad_snapshots[ref] = error
+    return found
+
+
+async def inspect_wal(disk: ReadableDisk, wal: str, *, records: bool, written: bool) -> Inspection:
+    """Like ``inspect``, without the snapshots."""
+    found = await _read(disk, wal, records=records)
+    for _ in range(MAX_REREADS if written else 0):
+        if found.corruption is None:
+            break
+        found = await _read(disk, wal, records=records)
     return found
 
 

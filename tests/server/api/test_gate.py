@@ -7,10 +7,9 @@ from contextlib import aclosing
 import pytest
 
 from raftkv.errors import BackupNotCaughtUp, NotCaughtUp, RequestTimedOut, UserEmpty
-from raftkv.raft import Change, ChangeKind
+from raftkv.raft import ChangeKind
 from raftkv.schema.auth import AuthEnableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest
 from raftkv.schema.cluster import MemberListRequest, MemberUpdateRequest
-from raftkv.schema.health import HealthCheckRequest
 from raftkv.schema.kv import PutRequest, RangeRequest, RequestOp, TxnRequest
 from raftkv.schema.lease import (
     LeaseGrantRequest,
@@ -26,12 +25,14 @@ from raftkv.server.api.call_options import options_of
 from raftkv.server.api.ops.health import HealthEndpoints
 from raftkv.server.api.routes import DuplexRoute, Routes
 from raftkv.server.api.status import status_of
+from raftkv.server.node.waiting import wait_json, wait_of
 from raftkv.server.state.auth.store import Principal
 from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
-from raftkv.server.state.membership import MemberChange, MemberChangeKind, encode_change
+from raftkv.text.waits import CATCHING_UP
 from tests.server.api.debug.test_endpoints import serving
 from tests.server.api.http.client import call
 from tests.server.node.loopback import LoopbackCluster, info
+from tests.waiting import until
 
 pytestmark = pytest.mark.quick
 
@@ -144,24 +145,6 @@ async def test_once_it_has_caught_up_it_serves_stale_reads_without_a_quorum_unti
         await ask(cluster.node(member), STALE_READ)
 
 
-async def test_a_member_whose_removal_is_uncommitted_is_not_taken_for_a_new_one(tmp_path):
-    async with LoopbackCluster(tmp_path) as cluster:
-        member = await cluster.leader()
-        node = cluster.node(member)
-        await node.propose(PutRequest(b"a"))
-        await cluster.converged()
-        await node.snapshot_now()  # so that it has no entry to apply after its restart
-        cluster.network.isolate(member)
-        removal = MemberChange(node._waiters.next_id(), MemberChangeKind.REMOVE, info(member))
-        node._core.propose_change(Change(ChangeKind.REMOVE, member), encode_change(removal))
-        with pytest.raises(RequestTimedOut):
-            await node.propose(PutRequest(b"b"))
-        await cluster.stop(member)
-        await (await cluster.start(member)).recovered()
-        assert member not in cluster.node(member).status().configuration.members
-        assert not cluster.node(member).catch_up.is_joining
-
-
 # ---------------------------------------------------------------- after a restart
 
 ENABLING = (AuthUserAddRequest("root"), AuthUserGrantRoleRequest("root", "root"), AuthEnableRequest())
@@ -237,12 +220,12 @@ async def lone(founders, request):
     return await restart_alone(founders, 3)
 
 
-async def test_every_call_but_status_and_health_is_refused(lone):
+async def test_every_call_but_status_is_refused(lone):
     routes = Routes(lone, lambda: 0.0)
     calls = {
         method.grpc_path: asyncio.gather(*attempts_at(routes, method), return_exceptions=True)
         for method in METHODS
-        if method.request not in (StatusRequest, HealthCheckRequest)
+        if method.request is not StatusRequest
     }
     for path, outcomes in calls.items():
         assert all(isinstance(outcome, NotCaughtUp) for outcome in await outcomes), path
@@ -289,6 +272,14 @@ async def test_a_healthy_restart_is_not_noticed(founders):
     assert (read.kvs[0].value, revision, renewal.TTL, log_status) == (b"new", 3, 600, "200")
 
 
+async def test_a_write_outlasts_many_election_timeouts_without_a_leader(founders):
+    node = await restart_alone(founders, 3)
+    put = asyncio.create_task(ask(node, PutRequest(b"b")))
+    await asyncio.sleep(node.config.request_timeout / 2)
+    founders.network.heal()
+    assert (await put).header.revision == 3
+
+
 async def test_a_member_that_is_cut_off_gives_no_backup_but_the_others_do(founders):
     node = founders.node(3)
     await node.read_barrier()
@@ -297,6 +288,7 @@ async def test_a_member_that_is_cut_off_gives_no_backup_but_the_others_do(founde
     with pytest.raises(BackupNotCaughtUp) as refused:
         await open_stream(node, SnapshotRequest())
     assert "snapshot save FILE --data-dir" in status_of(refused.value).text
+    assert status_of(refused.value).code == 9  # etcdctl repeats Unavailable for ever
     assert (await open_stream(founders.node(2), SnapshotRequest())).blob
 
 
@@ -335,29 +327,18 @@ async def test_a_token_is_honoured_by_a_member_that_missed_all_users(founders):
     assert len((await listing).members) == 3
 
 
-@pytest.mark.parametrize("has_leader", [True, False], ids=["with a leader", "before the leader is known"])
-async def test_a_long_catch_up_sends_a_keepalive_to_another_member_but_lets_a_read_wait(founders, has_leader):
-    await founders.node(1).propose(LeaseGrantRequest(600, 77))
+async def test_a_member_says_what_it_waits_for_until_it_has_caught_up(founders):
     node = await restart_alone(founders, 3)
-    read_barrier, has_arrived = node.read_barrier, asyncio.Event()
-
-    async def far_behind():
-        await has_arrived.wait()
-        await read_barrier()
-
-    node.read_barrier = far_behind
-    if has_leader:
-        founders.network.heal()
-        await node.streams.wait_for_leader(lambda: node.has_leader)
-    read = asyncio.create_task(ask(node, STALE_READ))
-    renewal = asyncio.create_task(open_stream(node, LeaseKeepAliveRequest(77)))
-    await asyncio.sleep(0)
+    node.connected_for = lambda peer: None
+    assert wait_of(node) == ("no majority", "a majority: it reaches 1 of 3 voters")
+    node.connected_for = {2: 0.0}.get
+    assert wait_of(node).state == "no leader"
+    del node.connected_for
     founders.network.heal()
-    with pytest.raises(NotCaughtUp):
-        await asyncio.wait_for(renewal, 60)
-    assert node.has_leader
-    has_arrived.set()
-    assert (await read).count == 1
+    await until(lambda: node.has_leader)
+    assert wait_json(node) == {"caught_up": False, "wait": CATCHING_UP._asdict()}
+    await node.read_barrier()
+    assert wait_json(node) == {"caught_up": True, "wait": None}
 
 
 async def test_a_new_member_does_not_show_its_log(founders):
@@ -366,7 +347,6 @@ async def test_a_new_member_does_not_show_its_log(founders):
     node = await founders.start(NEW)
     while not node.has_leader:
         await asyncio.sleep(0.01)
-    assert node.catch_up.is_joining
     assert await debug_status(node, "log") == "503"
 
 

@@ -6,7 +6,15 @@ import json
 import pytest
 from h2.events import DataReceived, ResponseReceived, TrailersReceived
 
-from raftkv.errors import NodeStopped, NoLeader, TooManyBackups
+from raftkv.errors import (
+    LoginRequired,
+    NodeStopped,
+    NoLeader,
+    NotCaughtUp,
+    TooManyBackups,
+    TooManyStreamBytes,
+    TooManyStreams,
+)
 from raftkv.raft import NO_NODE
 from raftkv.schema.election import CampaignRequest, LeaderRequest
 from raftkv.schema.health import HealthCheckRequest
@@ -16,6 +24,7 @@ from raftkv.schema.lock import LockRequest
 from raftkv.schema.maintenance import SnapshotRequest
 from raftkv.schema.watch import WatchCreateRequest, WatchRequest
 from raftkv.server import api
+from raftkv.server.api import status
 from raftkv.server.api.grpc.frames import FrameType, frame
 from raftkv.server.config import Config
 from raftkv.server.runtime.streams import OpenStreams
@@ -148,10 +157,19 @@ async def test_a_stream_that_is_not_read_is_unavailable(client, node):
     assert node.metrics.refused["max-write-seconds"] == 1
 
 
-async def test_too_many_backups_stay_resource_exhausted(client, node):
-    node.fail_backup = TooManyBackups()
+@pytest.mark.parametrize(
+    ("error", "code"), [(TooManyBackups, "8"), (TooManyStreams, "8"), (TooManyStreamBytes, "2")]
+)
+async def test_a_refused_backup_is_not_unavailable_which_etcdctl_repeats(client, node, error, code):
+    node.fail_backup = error()
     stream = await call(client, "/etcdserverpb.Maintenance/Snapshot", SnapshotRequest())
-    assert (await status_of(client, stream))[0] == "8"
+    assert (await status_of(client, stream))[0] == code
+
+
+def test_of_raftkvs_own_refusals_clients_repeat_only_those_that_pass():
+    """The member catches up, or the client logs in. A new refusal with these codes needs such a reason."""
+    own = {error: one.code for error, one in status._FIXED.items() if one.text.startswith("raftkv:")}
+    assert {error for error, code in own.items() if code in (13, 14)} == {NotCaughtUp, LoginRequired}
 
 
 @pytest.mark.parametrize("config", [Config(election_timeout=30_000)])

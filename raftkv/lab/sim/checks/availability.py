@@ -587,9 +587,7 @@ class Availability(Listener):
         """
         error = call.answer
         is_unavailable = isinstance(error, NoLeader | NotLeader | NodeStopped | NoSpace)
-        # A wait at the gate ends like a read that times out, except for the requests that it refuses early.
-        is_hasty = request.kind is LeaseKeepAliveRequest or getattr(call.request, "serializable", False)
-        if isinstance(error, RequestTimedOut) or (isinstance(error, NotCaughtUp) and not is_hasty):
+        if isinstance(error, RequestTimedOut | NotCaughtUp):  # a wait at the gate ends as a read does
             may_have_lost_result = request.kind in WRITES and (
                 self._has_skipped_entry(request.stream) or self._has_left_window(call)
             )

@@ -10,9 +10,7 @@ from aiohttp import web
 from raftkv.server.api.http import replies, streams
 from raftkv.server.api.http.replies import EndpointHandler, Query
 from raftkv.server.api.stream_scope import ClientGone
-from raftkv.server.node.display import entry_text
-from raftkv.server.node.display_json import configuration_json, entry_json, ids, member_json
-from raftkv.server.node.entries import change_text
+from raftkv.server.node.display_json import configuration_json, described_entry, ids, member_json
 from raftkv.server.node.node import Node
 from raftkv.server.node.snapshots.retention import MIN_SNAPSHOT_BYTES
 from raftkv.server.storage.snapshot_format import SnapshotRef
@@ -123,10 +121,7 @@ class DebugEndpoints:
         name_of = partial(member_name, self._node)
         shown = []
         for number, entry in enumerate(entries, 1):
-            text = entry_text(entry, name_of)
-            if change := change_text(entry, name_of):
-                text = f"{change}: {text}"
-            shown.append({**entry_json(entry), "text": text, **_entry_progress(entry.index, indexes)})
+            shown.append(described_entry(entry, name_of) | _entry_progress(entry.index, indexes))
             if number % ENTRIES_PER_ITERATION == 0:
                 await asyncio.sleep(0)
         following = entries[-1].index + 1 if entries else 0

@@ -11,17 +11,11 @@ from contextlib import aclosing
 from functools import partial
 from typing import Any, Final
 
-from raftkv.errors import (
-    InvalidAuthToken,
-    InvalidRequest,
-    NoLeader,
-    NotCaughtUp,
-    RaftKvError,
-    RequestTimedOut,
-)
+from raftkv.errors import InvalidAuthToken, InvalidRequest, NotCaughtUp, RaftKvError
 from raftkv.schema import protobuf
 from raftkv.schema.auth import AuthenticateRequest
 from raftkv.schema.kv import RangeRequest
+from raftkv.schema.maintenance import SnapshotRequest
 from raftkv.schema.watch import WatchRequest
 from raftkv.server.api.batches import BatchedCall
 from raftkv.server.api.call_metrics import VERSION_HEADER, Call, is_overloaded
@@ -173,22 +167,11 @@ class GrpcCalls:
                 with self._budgets.while_waiting(request):
                     response = await self._routes.admission.answer(route.call, request, options)
             except (RaftKvError, TimeoutError) as error:
-                stream.end(replies.trailers_only(call.reject(self._as_retryable(route, error))))
+                stream.end(replies.trailers_only(call.reject(error)))
                 return
             unsent = self._send_now(call, stream, response, is_small=is_small)
             if unsent is not None:
                 await self._long_responses.send(call, stream, unsent)
-
-    def _as_retryable(self, route: AnyRoute, error: RaftKvError | TimeoutError) -> RaftKvError | TimeoutError:
-        """Return the error for a watch or a login, on a member that etcd would not let clients reach yet.
-
-        etcd's Go clients give up their watches if either fails with one of etcd's texts, such as "no leader".
-        """
-        is_starting = not self._node.catch_up.is_complete
-        ends_watches = route.request in (WatchRequest, AuthenticateRequest)
-        if is_starting and ends_watches and isinstance(error, NoLeader | RequestTimedOut):
-            return NotCaughtUp()
-        return error
 
     def _send_now(self, call: Call, stream: Stream, response: object, *, is_small: bool) -> object | None:
         """Send a response if that needs no waiting. Else return it, as bytes if it has been encoded.
@@ -251,12 +234,12 @@ class GrpcCalls:
                                 await sender.send(self._messages(response))
                             elif unsent := sender.send_now(map(protobuf.encode, response)):
                                 await sender.flush([unsent])
-            except (RaftKvError, TimeoutError) as cause:
-                error = self._as_retryable(route, cause)
+            except (RaftKvError, TimeoutError) as error:
                 if is_overloaded(error) or isinstance(error, NotCaughtUp):
                     reader.close()
                     await asyncio.sleep(BACKOFF_SECONDS)
-                sender.end(call.interrupt(error))
+                is_backup = route.request is SnapshotRequest  # etcdctl has no other member to resume it at
+                sender.end(call.reject(error) if is_backup else call.interrupt(error))
             except ClientGone:
                 sender.end(call.fail(NOT_READING))
             else:

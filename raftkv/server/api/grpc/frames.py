@@ -207,3 +207,14 @@ def _text(text: str) -> bytes:
         size >>= 7
     length.append(size)
     return bytes(length) + data
+
+
+def has_request(opening: bytes) -> bool:
+    """Return whether the bytes after a client's ``PREFACE`` include the header of a HEADERS frame."""
+    start = len(PREFACE)
+    while start + FRAME_HEADER_BYTES <= len(opening):
+        length_and_type, _, _ = _FRAME_HEADER.unpack_from(opening, start)
+        if length_and_type & 0xFF == _HEADERS:
+            return True
+        start += FRAME_HEADER_BYTES + (length_and_type >> 8)
+    return False

@@ -12,6 +12,7 @@ from raftkv.raft import Role
 from raftkv.server.api.http import replies
 from raftkv.server.api.http.replies import EndpointHandler, Query
 from raftkv.server.node.node import Node
+from raftkv.server.node.waiting import wait_json
 from raftkv.server.service.maintenance import VERSIONS
 
 NOT_DECIDED = "not_decided"
@@ -39,11 +40,12 @@ class InfoEndpoints:
         return replies.json(json.dumps(versions, separators=(",", ":")).encode())
 
     async def debug_vars(self, request: web.BaseRequest, query: Query) -> web.Response:
-        """Return the variables that etcd exports, except for Go's memory statistics."""
+        """Return the variables that etcd exports, except for Go's memory statistics, and raftkv's own."""
         variables = {
             "cmdline": sys.argv,
             "file_descriptor_limit": open_file_limit(),
             "raft.status": self._raft_status(),
+            "raftkv.status": wait_json(self._node),  # here, because a login would need a leader
         }
         response = replies.json(json.dumps(variables).encode())
         response.headers["Content-Type"] = "application/json; charset=utf-8"  # as Go's expvar does

@@ -5,8 +5,6 @@ from grpclib import GRPCError
 from grpclib.const import Status
 from grpclib.exceptions import StreamTerminatedError
 
-from raftkv.errors import RequestTimedOut
-from raftkv.schema.auth import AuthenticateRequest
 from raftkv.schema.kv import PutRequest, RangeRequest
 from raftkv.schema.watch import WatchCreateRequest, WatchRequest
 from raftkv.server.service import kv
@@ -15,7 +13,6 @@ from tests.server.api.grpc.client import call, connected, duplex, streamed
 from tests.server.service.fake_node import MEMBER
 
 WATCH, CREATE = "etcdserverpb.Watch/Watch", WatchRequest(create_request=WatchCreateRequest(b"a"))
-NOT_CAUGHT_UP = "raftkv: this member has not caught up with a leader yet"
 
 
 @pytest.mark.parametrize("kind", [SIMPLE, SIGNED])
@@ -59,26 +56,6 @@ async def end_of_watch(channel, metadata):
     with pytest.raises(GRPCError) as caught:
         await watch()
     return caught.value
-
-
-@pytest.mark.parametrize("has_caught_up", [False, True])
-async def test_only_a_member_that_has_caught_up_ends_watches_and_logins_with_etcds_texts(
-    channel, node, has_caught_up
-):
-    """Go clients give up their watches after such a text. etcd accepts no client before its first leader."""
-    node.leader, node.catch_up.is_complete, node.fail_barrier = 0, has_caught_up, RequestTimedOut()
-    node.streams.tick(0.0, has_leader=False)  # long ago
-    needs_leader = {"hasleader": "true"}
-    texts = [(await end_of_watch(channel, needs_leader)).message]
-    for metadata in (needs_leader, {}):
-        with pytest.raises(GRPCError) as caught:
-            await call(
-                channel, "etcdserverpb.Auth/Authenticate", AuthenticateRequest("a", "b"), metadata=metadata
-            )
-        assert caught.value.status == Status.UNAVAILABLE
-        texts.append(caught.value.message)
-    etcds = ["etcdserver: no leader", "etcdserver: no leader", "etcdserver: request timed out"]
-    assert texts == (etcds if has_caught_up else [NOT_CAUGHT_UP] * 3)
 
 
 async def test_a_range_stream_may_finish_while_the_member_stops(channel, node):

@@ -21,7 +21,6 @@ from raftkv.schema.lease import LeaseKeepAliveRequest
 from raftkv.schema.maintenance import SnapshotRequest
 from raftkv.schema.methods import BLOCKING_REQUESTS
 from raftkv.schema.watch import WatchRequest
-from raftkv.server.api.gate import KEEPALIVE_TIMEOUTS
 
 OPTIONS = "call options"
 STATUS = "call status"
@@ -226,18 +225,12 @@ class CallErrorCheck(StepCheck):
 
     def _objection_to_gate(self, stream: ClientStream) -> str:
         """Say why the member had no cause to refuse a call because it had not caught up, or return ""."""
-        call, config = stream.call, self.node.config
-        if stream in self._early:
-            if self._start.began_outside or call.metadata.needs_leader:
-                return ""
-        elif not isinstance(call.request, SnapshotRequest):  # for a backup, it has to catch up again
+        call, timeout = stream.call, self.node.config.request_timeout
+        is_backup = isinstance(call.request, SnapshotRequest)  # for which it has to catch up again
+        if stream not in self._early and not is_backup:
             return "it had caught up"
-        timeout = config.request_timeout
-        if isinstance(call.request, LeaseKeepAliveRequest):
-            timeout = KEEPALIVE_TIMEOUTS * config.election_timeout / 1000
         has_waited = self.probe.local_time() - call.clock_before + ROUNDING_SECONDS >= timeout
-        is_leaderless = self._long_leaderless_at >= call.clock_before
-        return "" if has_waited or is_leaderless else "it had not waited in vain to catch up"
+        return "" if has_waited else "it had not waited in vain to catch up"
 
     def _allowed_errors(self, stream: ClientStream) -> set[object]:
         """Return the errors for which the states and events during a stream give a reason."""

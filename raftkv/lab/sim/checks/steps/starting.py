@@ -29,7 +29,6 @@ class StartCheck(StepCheck):
 
     def start(self) -> None:
         self.has_caught_up = False
-        self.began_outside = self.node.member_id not in self.node.status().configuration.members
         self.world.get(Starts).by_member[self.member.number] = self
         intercept(self.probe.barrier, "wait", self._wait)
         on(self.probe.connection, "responded", self._responded)
