@@ -15,19 +15,31 @@ from raftkv.cli.connection import (
     given_endpoints,
     is_member_name,
     local_layout,
+    tls_settings,
 )
 from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.parser import build_parser, cluster_flags
 from raftkv.errors import RaftKvError
 from raftkv.platform.console import quote
 lazy from raftkv.cli.cluster.parser import serve_flags
-lazy from raftkv.cli.transport import parse_endpoint
+lazy from raftkv.cli.transport import CommandClient, ConnectionOptions, parse_endpoint
 lazy from raftkv.client import Refused
 lazy from raftkv.client.classification import NOT_SERVING, classify
 lazy from raftkv.lab.cluster.advice import commands, for_missing_cluster, for_stopped_cluster
 lazy from raftkv.lab.cluster.errors import command_hint
 lazy from raftkv.lab.cluster.layout import HOST, MARKER, Layout, default_root, load, nearest_root
-lazy from raftkv.lab.cluster.quorum import explain_failure
+lazy from raftkv.lab.cluster.quorum import ANSWER_SECONDS, explain_failure
+lazy from raftkv.lab.cluster.status import fetch_wait
+
+_ADVICE_BY_TYPE = {
+    "CatchingUp": "it needs a majority to go on: start any members that are down, or use another member",
+    "KeyNotFound": "--ignore-value and --ignore-lease need an existing key",
+    "NoAnswer": "raise --command-timeout, or see if the member is busy or paused:{status}",
+    "OutcomeUnknown": (
+        "check whether the write took effect before you retry it: "
+        "read the affected keys, or list the members, users or leases"
+    ),
+}
 
 _ADVICE_BY_MESSAGE = (
     (
@@ -38,7 +50,6 @@ _ADVICE_BY_MESSAGE = (
     ("root user does not exist", "create that user first:{root}"),
     ("no leader|leader changed", "check which members are running and connected:{status}"),
     ("request timed out|deadline exceeded", "a majority of the members may be down or partitioned:{status}"),
-    ("caught up with a leader yet$", "give another member in --endpoints, or read this one's log:{wal}"),
     ("future revision", "that revision does not exist yet; `get -w fields` shows the current revision"),
     ("database space exceeded", "free space:{free_space}"),
     ("corrupt cluster", "the members' data differs: remove the outlier that this shows:{hashkv}"),
@@ -51,7 +62,6 @@ _SUGGESTED_COMMANDS = {
     "status": ["endpoint status --cluster -w table"],
     "free_space": ["compaction REVISION", "defrag --cluster", "alarm disarm"],
     "hashkv": ["endpoint hashkv --cluster"],
-    "wal": ["wal dump DIR"],
     "root": ["user add root"],
 }
 
@@ -69,8 +79,25 @@ def local_advice(error: Exception, arguments: argparse.Namespace) -> str:
             arguments, "endpoint"
         ):
             with suppress(RaftKvError, OSError, ValueError):  # the cluster's directory has changed meanwhile
-                return "" if exit_for(error) is Exit.FAILED else _cluster_state(error, arguments)
+                if exit_for(error) is not Exit.FAILED:
+                    return _cluster_state(error, arguments) or _reported_waits(error, arguments)
     return ""
+
+
+def _reported_waits(error: Exception, arguments: argparse.Namespace) -> str:
+    """Return what the members of another cluster say they wait for, with the advice; or ""."""
+    if local_layout(arguments) or exit_for(error) is Exit.UNREACHABLE:
+        return ""
+    lines = []
+    for url in endpoints(arguments):
+        client = CommandClient([url], ConnectionOptions(), ANSWER_SECONDS, tls=tls_settings(arguments))
+        with suppress(RaftKvError):
+            if wait := fetch_wait(client)[0]:
+                lines.append(wait.sentence(_without_login(url)))
+    if not lines:
+        return ""
+    lines.append(_ADVICE_BY_TYPE["CatchingUp"])
+    return "\n".join([*lines, advice_for(error)] if exit_for(error) is Exit.UNKNOWN else lines)
 
 
 def _cluster_state(error: Exception, arguments: argparse.Namespace) -> str:
@@ -88,8 +115,6 @@ def _cluster_state(error: Exception, arguments: argparse.Namespace) -> str:
     # Without given endpoints, the request has avoided the minority, so that is not the reason.
     is_routed = not given_endpoints(arguments)
     state = explain_failure(layout, () if is_routed else asked)
-    if state and type(error).__name__ == "CatchingUp":  # the further lines advise reading from that member
-        return f"{state.splitlines()[0]}\n{advice_for(error)}"
     return f"{state}\n{advice_for(error)}" if state and exit_for(error) is Exit.UNKNOWN else state
 
 
@@ -105,17 +130,10 @@ def advice_for(error: Exception) -> str:
         case "ExportNotBackup":
             file = quote(getattr(error, "path", "FILE"))
             return f"to write its keys to a running cluster: {command_hint(f'import {file}')}"
-        case "NoAnswer":
-            return _with_commands("raise --command-timeout, or see if the member is busy or paused:{status}")
-        case "OutcomeUnknown":
-            return (
-                "check whether the write took effect before you retry it: "
-                "read the affected keys, or list the members, users or leases"
-            )
         case "LeaseNotFound":
             return f"it expired, was revoked or never existed; {command_hint('lease list')} lists the leases"
-        case "KeyNotFound":
-            return "--ignore-value and --ignore-lease need an existing key"
+        case name if name in _ADVICE_BY_TYPE:
+            return _with_commands(_ADVICE_BY_TYPE[name])
         case "Compacted":
             oldest = getattr(error, "revision", 0)
             return f"the oldest available revision is {oldest}" if oldest else "use a newer revision"
@@ -157,7 +175,7 @@ def options_for_hint(
     is_up = hasattr(arguments, "core_on")
     options = _up_options(arguments, words) if is_up and [*words[:3]] == ["up", "--ports", "auto"] else {}
     if urls and (arguments.endpoint or deletes):
-        options["--endpoints"] = ",".join(re.sub("[^/]*@", "", one) for one in given)  # without USER:PASSWORD
+        options["--endpoints"] = ",".join(map(_without_login, given))
     if not urls or urls != given:
         would_stray = needs_endpoints and _variables_name_other_cluster(arguments)
         options |= _data_option(arguments, deletes=deletes, also_default=would_stray)
@@ -166,6 +184,10 @@ def options_for_hint(
     if repeats_login and (user := (arguments.user or "").partition(":")[0]):
         options["--user"] = user
     return options | _tls_options(arguments) if is_client and "--endpoints" in flags else options
+
+
+def _without_login(url: str) -> str:
+    return re.sub("[^/]*@", "", url)
 
 
 def _variables_name_other_cluster(arguments: argparse.Namespace) -> bool:

@@ -8,7 +8,7 @@ from tests.cli.command import Here, must
 pytestmark = pytest.mark.e2e
 
 
-def test_with_users_it_shows_nothing_and_the_advice_saves_its_data(tmp_path):
+def test_with_users_only_its_files_show_data_and_the_advice_saves_its_data(tmp_path):
     raftkv, as_root = Here(tmp_path), ("--user", "root:secret", "--command-timeout", "15s")
     try:
         must(raftkv, "up", "--ports", "auto", "--election-timeout", "500")
@@ -18,9 +18,9 @@ def test_with_users_it_shows_nothing_and_the_advice_saves_its_data(tmp_path):
         must(raftkv, "kill", "n1", "n2", "n3")
         raftkv("restart", "n1")
 
-        log = raftkv("log", "n1")
-        assert log.returncode != Exit.OK
-        assert "value" not in log.stdout
+        assert raftkv("get", "key", "--consistency", "s").returncode == Exit.NO_LEADER
+        log = must(raftkv, "log", "n1", *as_root[:2])
+        assert ("n1 on disk" in log, "put key value" in log) == (True, True)
         backup = raftkv("snapshot", "save", "backup", *as_root)
         assert backup.returncode == Exit.NO_LEADER
         assert "snapshot save FILE --data-dir DIR" in backup.stderr

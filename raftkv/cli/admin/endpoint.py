@@ -12,7 +12,7 @@ from raftkv.cli.encoding import revision_of, to_base64
 from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.output import Summary, error_text, format_size, plain, print_result, print_stderr
 from raftkv.client import Refused
-from raftkv.client.errors import CatchingUp
+from raftkv.client.errors import CatchingUp, NoAnswer
 from raftkv.errors import RaftKvError
 
 Response = dict[str, Any]
@@ -30,7 +30,7 @@ def urls_of(arguments: argparse.Namespace) -> list[str]:
         return endpoints(arguments)
     try:
         members = connect(arguments, serializable=True).members(serializable=True)
-    except CatchingUp:  # it has started without a majority, and lists the members only in its own status
+    except CatchingUp, NoAnswer:  # one that has started alone lists the members only in its own status
         for asked in endpoints(arguments):
             with suppress(RaftKvError, KeyError):
                 members = connect(arguments, [asked]).get_json("/raftkv/v1/status")["members"]

@@ -202,12 +202,16 @@ def _leader(status: ClusterStatus, *, is_anyone_absent: bool) -> Iterator[Findin
     faults = status.sight.faults
     if faults:
         yield Finding(f"injected faults: {in_one_line(faults)}", f"clear them with: {command_hint('heal')}")
+    waits = [wait.sentence(name) for name, wait in status.waiting.items()]
     if status.view.leader:
         yield Finding(f"{status.view.leader} is the leader")
+        if faults and waits:
+            yield Finding("; ".join(waits), unchecked=f"the health of {', '.join(status.waiting)}")
     elif faults or is_anyone_absent:
-        yield Finding("no leader", unchecked="the alarms")
+        yield Finding("; ".join(["no leader", *waits]), unchecked="the alarms")
     else:
-        yield Finding("no leader", "a majority of the members must be running and connected")
+        cure = f"a majority must be connected to elect one; see: {command_hint('logs')}"
+        yield Finding("; ".join(["no leader", *waits]), cure)
 
 
 def _replication(status: ClusterStatus, *, has_user: bool) -> Iterator[Finding]:
@@ -230,7 +234,8 @@ def _replication(status: ClusterStatus, *, has_user: bool) -> Iterator[Finding]:
         if sees is not None and missing:
             broken_links.append(f"{member.name} receives no messages from {', '.join(missing)}")
         elif member.reason and not member.has_alarm:
-            yield Finding(f"{member.name}: {member.reason}", f"see: {command_hint(f'logs {member.name}')}")
+            text = member.wait.sentence(member.name) if member.wait else f"{member.name}: {member.reason}"
+            yield Finding(text, f"see: {command_hint(f'logs {member.name}')}")
         elif (view.lag(member) or 0) > MAX_LAG_ENTRIES:
             yield Finding(
                 f"{member.name} is {view.lag(member)} entries behind",

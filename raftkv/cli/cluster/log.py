@@ -8,51 +8,69 @@ from typing import Any
 from raftkv.cli.cluster.lifecycle import open_cluster
 from raftkv.cli.cluster.log_table import format_logs
 from raftkv.cli.connection import COMMAND_TIMEOUT_SECONDS, credentials
-from raftkv.cli.exits import Exit
+from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.names import named_members
-from raftkv.cli.output import print_json, print_stderr
+from raftkv.cli.output import print_json
 from raftkv.cli.transport import CommandClient, ConnectionOptions
-from raftkv.client import SyncClient, Unreachable
+from raftkv.client import SyncClient
 from raftkv.client.credentials import Credentials
 from raftkv.client.responses import AUTHENTICATE
 from raftkv.errors import RaftKvError
-from raftkv.lab.cluster import Layout, LocalCluster, advice
+from raftkv.lab.cluster import LocalCluster
 from raftkv.lab.cluster.errors import command_hint
-from raftkv.lab.cluster.quorum import explain_failure
-from raftkv.lab.cluster.raft_logs import CATCHING_UP, NO_ANSWER, MemberLog, fetch_logs, leader_of
+from raftkv.lab.cluster.layout import MemberPlace
+from raftkv.lab.cluster.raft_logs import NO_ANSWER, LogSource, MemberLog, fetch_logs, leader_of
 from raftkv.lab.cluster.routing import serving_first
-from raftkv.lab.cluster.status import NOT_RUNNING, PAUSED
+from raftkv.lab.cluster.status import fetch_cluster_status
 
 ANSWER_SECONDS = 2.0
-"""Seconds after which a member is shown without its log."""
-
-
-class LogUnavailable(Unreachable):
-    """None of the members has sent its log. The message includes the advice."""
+"""Seconds after which a member's log is read from its files."""
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Print the latest entries of the named members, or of all. Fail only if none shows its log."""
+    """Print the latest entries of the named members, or of all. Fail only if no log can be read."""
     cluster = open_cluster(arguments)
     names = named_members(cluster, arguments.names) or [member.name for member in cluster.layout.members]
-    silent = cluster.silent_members()
-    asked = [cluster.layout.member(name) for name in names if name not in silent]
-    options = ConnectionOptions(_log_in(cluster, arguments) if asked else "")
-    clients = {
-        one.name: CommandClient([one.client_url], options, ANSWER_SECONDS, tls=one.tls) for one in asked
-    }
-    fetched, indexes = fetch_logs(clients, arguments.count)
-    by_name = {log.name: log for log in fetched}
-    logs = [by_name.get(name) or MemberLog(name, silent[name]) for name in names]
-    if options.token and any(log.problem == NO_ANSWER for log in fetched):
-        print_stderr("a login is a log entry, so a member that is cut off from the leader cannot accept it")
+    logs, indexes = fetch_logs(_sources(cluster, names, arguments), arguments.count)
     if all(log.problem for log in logs):
-        raise _error(cluster.layout, logs)
+        lines = [f"{log.name}: {log.problem}" for log in logs]
+        if any(log.on_disk for log in logs):
+            lines.append(f"see: {command_hint('doctor')}")
+        raise RaftKvError("\n  ".join(lines))
     if arguments.json:
         print_json(_as_json(logs, indexes))
     else:
         print(*format_logs(logs, indexes, shutil.get_terminal_size().columns), sep="\n")
     return Exit.OK
+
+
+def _sources(
+    cluster: LocalCluster, names: Sequence[str], arguments: argparse.Namespace
+) -> dict[str, LogSource]:
+    """Return where each log comes from: the member if it can show it, and otherwise its files."""
+    members, silent = [cluster.layout.member(name) for name in names], cluster.silent_members()
+    absences = dict(silent)
+    for view in fetch_cluster_status(members, ANSWER_SECONDS, silent, with_health=False).members:
+        if not view.member_id:
+            absences.setdefault(view.name, NO_ANSWER)
+        elif view.wait and not view.has_caught_up:
+            absences[view.name] = view.wait.state
+    options = ConnectionOptions()
+    try:
+        if any(name not in absences for name in names):
+            options = ConnectionOptions(_log_in(cluster, arguments))
+    except RaftKvError as error:
+        if exit_for(error) not in (Exit.NO_LEADER, Exit.UNREACHABLE):
+            raise
+        absences = dict.fromkeys(names, "no login") | absences  # a login is a log entry
+
+    def source(member: MemberPlace) -> LogSource:
+        data = cluster.layout.data(member)
+        if member.name in absences:
+            return LogSource(data, absence=absences[member.name])
+        return LogSource(data, CommandClient([member.client_url], options, ANSWER_SECONDS, tls=member.tls))
+
+    return {member.name: source(member) for member in members}
 
 
 def _log_in(cluster: LocalCluster, arguments: argparse.Namespace) -> str:
@@ -66,18 +84,6 @@ def _log_in(cluster: LocalCluster, arguments: argparse.Namespace) -> str:
     with session.logging_in() as request:
         session.token = str(client.post_json(AUTHENTICATE, request)["token"])
     return session.token or ""
-
-
-def _error(layout: Layout, logs: Sequence[MemberLog]) -> RaftKvError:
-    for log in logs:
-        if log.problem not in (NOT_RUNNING, PAUSED, NO_ANSWER, CATCHING_UP):
-            return RaftKvError(f"{log.name}: {log.problem}")
-    problems = "; ".join(f"{log.name}: {log.problem}" for log in logs)
-    reason = advice.for_stopped_cluster(layout) or explain_failure(layout, [log.name for log in logs])
-    lines = [problems, *reason.splitlines()]
-    if behind := [log.name for log in logs if log.problem == CATCHING_UP]:
-        lines.append(f"to read the log on the disk of {behind[0]}: {command_hint(f'wal dump {behind[0]}')}")
-    return LogUnavailable("\n  ".join(lines))
 
 
 def _as_json(logs: Sequence[MemberLog], indexes: range) -> dict[str, Any]:

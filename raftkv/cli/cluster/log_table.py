@@ -9,9 +9,7 @@ from typing import NamedTuple
 from rich.cells import cell_len, set_cell_size
 
 from raftkv.cli.encoding import escape_controls
-from raftkv.lab.cluster.errors import command_hint
-from raftkv.lab.cluster.raft_logs import CATCHING_UP, NO_ANSWER, MemberLog, leader_of
-from raftkv.lab.cluster.status import NOT_RUNNING, PAUSED
+from raftkv.lab.cluster.raft_logs import MemberLog, leader_of
 
 GAP = "  "
 UNCOMMITTED = " ?"
@@ -50,13 +48,6 @@ class Cell(NamedTuple):
         ]
 
 
-class Hint(NamedTuple):
-    """A note with a command, which stays on one line so that it can be copied."""
-
-    text: str
-    command: str
-
-
 class Row(NamedTuple):
     """The cells of one index, or of a range of indexes."""
 
@@ -68,7 +59,7 @@ def format_logs(logs: Sequence[MemberLog], indexes: range, columns: int) -> list
     """Return the lines that show these indexes of the logs, for a terminal of this many columns."""
     rows = list(_rows(logs, indexes))
     label_width = max(map(len, ["INDEX", *(row.label for row in rows)]))
-    titles = [f"{log.name} ({_state(log)})" for log in logs]
+    titles = [f"{_source(log)} ({_state(log)})" for log in logs]
     needed = [
         max(map(cell_len, [title, *(row.cells[number].lines()[0] for row in rows)]))
         for number, title in enumerate(titles)
@@ -82,7 +73,7 @@ def format_logs(logs: Sequence[MemberLog], indexes: range, columns: int) -> list
     if all(len(title) <= width for title, width in zip(titles, widths, strict=True)):
         lines = [line("INDEX", titles)]
     else:
-        lines = [line("", [log.name for log in logs]), line("INDEX", [_state(log) for log in logs])]
+        lines = [line("", [_source(log) for log in logs]), line("INDEX", [_state(log) for log in logs])]
     for row in rows:
         for label, *texts in zip_longest(
             [row.label], *map(Cell.lines, row.cells, widths, strict=True), fillvalue=""
@@ -92,17 +83,16 @@ def format_logs(logs: Sequence[MemberLog], indexes: range, columns: int) -> list
     if len(logs) > 1 and any("…" in one for one in lines):
         notes.append("To see more of each entry, name one member.")
     for note in notes:
-        if isinstance(note, Hint):
-            lines += [*textwrap.wrap(note.text, columns), f"  {escape_controls(note.command)}"]
-        else:
-            lines += textwrap.wrap(escape_controls(note), columns)
+        lines += textwrap.wrap(escape_controls(note), columns)
     return lines
 
 
+def _source(log: MemberLog) -> str:
+    return f"{log.name} on disk" if log.on_disk else log.name
+
+
 def _state(log: MemberLog) -> str:
-    if not log.problem:
-        return log.role
-    return log.problem if log.problem in (NOT_RUNNING, PAUSED, CATCHING_UP) else NO_ANSWER
+    return log.on_disk or log.role or "refused"
 
 
 def _rows(logs: Sequence[MemberLog], indexes: range) -> Iterator[Row]:
@@ -188,15 +178,19 @@ def _legend(rows: Sequence[Row]) -> str:
     return " ".join(parts)
 
 
-def _findings(logs: Sequence[MemberLog], indexes: range) -> Iterator[str | Hint]:
+def _may_hide_commit(log: MemberLog, leader: MemberLog | None) -> bool:
+    """Return whether a log from disk has an entry with a ? that the leader's log does not contradict."""
+    end = (leader and log.first_difference(leader)) or log.last_index + 1
+    return bool(log.on_disk) and any(log.commit_index < index < end for index in log.entries)
+
+
+def _findings(logs: Sequence[MemberLog], indexes: range) -> Iterator[str]:
     leader = leader_of(logs)
+    if any(_may_hide_commit(log, leader) for log in logs):
+        yield "The commit index on a disk lags, so an entry with a ? there may be committed."
     for log in logs:
         if log.problem:
-            if log.problem != _state(log):
-                yield f"{log.name}: {log.problem}"
-            else:
-                dump = command_hint(f"wal dump {log.name}")
-                yield Hint(f"{log.name} cannot be asked. To read the log on its disk:", dump)
+            yield f"{log.name}: {log.problem}"
             continue
         if log.role == "leader" and log is not leader:
             yield f"{log.name} still claims to lead, in term {log.term}."

@@ -14,6 +14,7 @@ from raftkv.cli.output import print_json
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster import LocalCluster
 from raftkv.lab.cluster.errors import UnknownMember, command_hint
+from raftkv.lab.cluster.quorum import explain_failure
 
 
 class Outcome(NamedTuple):
@@ -83,11 +84,7 @@ def _restarted(cluster: LocalCluster, name: str, *, healthy: bool) -> Outcome:
     pid = next(member.pid for member in cluster.processes() if member.name == name)
     text = f"{name} is running again (pid {pid})"
     if not healthy:
-        text += f", but there is no leader: {_why_no_leader(cluster, name)}"
+        text = "\n  ".join(
+            [f"{text}, but has no leader", *explain_failure(cluster.layout, [name]).splitlines()]
+        )
     return Outcome(text, {"member": name, "pid": pid, "healthy": healthy})
-
-
-def _why_no_leader(cluster: LocalCluster, name: str) -> str:
-    if cluster.has_quorum(name):
-        return f"the network is partitioned; undo with: {command_hint('heal')}"
-    return "too few members are running"

@@ -9,6 +9,7 @@ from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.fault_text import in_one_line
 from raftkv.lab.cluster.kube import ApiServer
 from raftkv.lab.cluster.status import ClusterDetails, fetch_details
+lazy from raftkv.lab.cluster.quorum import explain_failure
 
 POLL_TIMEOUT_SECONDS = 2.0
 
@@ -21,6 +22,8 @@ class ClusterStatus:
 
     def __init__(self, cluster: LocalCluster, *, with_connectivity: bool) -> None:
         self.view: ClusterView = cluster.look()
+        self.waiting = {member.name: member.wait for member in self.view.members if member.wait}
+        self._layout = cluster.layout
         self.processes = cluster.processes()
         self._without_data = [one.name for one in cluster.layout.members if cluster.layout.has_lost_data(one)]
         self._api_server = cluster.api_server
@@ -40,7 +43,7 @@ class ClusterStatus:
         return member.reason or "healthy"
 
     def print(self) -> None:
-        """Print the member table, then any custom core, active faults and API server."""
+        """Print the member table, then any custom core, active faults, waiting members and API server."""
         header = ["NAME", "ROLE", "TERM", "COMMIT", "APPLIED", "LAG", "HEALTH"]
         header += ["SEES"] if self.sight is not None else []
         rows = []
@@ -58,6 +61,8 @@ class ClusterStatus:
             print(f"core: {', '.join(self.cores)} {'runs' if len(self.cores) == 1 else 'run'} {self._core}")
         if self.sight is not None and self.sight.faults:
             print(f"faults: {in_one_line(self.sight.faults)}")
+        if self.waiting and (explanation := explain_failure(self._layout, list(self.waiting))):
+            print(explanation)
         if server := _api_server_json(self._api_server):
             state = "ready" if server["ready"] else f"not ready, {server['reason']}"
             running = f"{server['url']} (pid {server['pid']}) is {state}"

@@ -8,7 +8,7 @@ from raftkv.lab.cluster.cluster import LocalCluster
 from raftkv.lab.cluster.errors import command_hint
 from raftkv.lab.cluster.fault_text import Ends
 from raftkv.lab.cluster.layout import Layout
-from raftkv.lab.cluster.status import ClusterView, cuts_of, fetch_links, fetch_member_list
+from raftkv.lab.cluster.status import ClusterView, MemberView, cuts_of, fetch_links, fetch_member_list
 
 ANSWER_SECONDS = 0.5
 """Seconds after which the survey does without a member's view."""
@@ -76,7 +76,10 @@ def leader_of_majority(layout: Layout, quorum: Quorum) -> str:
 
 
 def explain_failure(layout: Layout, asked: Sequence[str]) -> str:
-    """Return what the cluster shows after a request to the ``asked`` members failed, or "" if all is well."""
+    """Return why the ``asked`` members cannot serve a request and what helps, or "" if all is well.
+
+    ``status``, ``doctor`` and the errors of commands share this, so that they never disagree.
+    """
     quorum = survey(layout)
     if not quorum.is_possible:
         return _why_no_majority(layout, quorum)
@@ -118,12 +121,21 @@ def _why_member_fails(layout: Layout, name: str, quorum: Quorum, view: ClusterVi
         return f"{name} is paused; resume it with: {command_hint(f'resume {name}')}"
     member = next(member for member in view.members if member.name == name)
     if not quorum.reaches_majority(name):
-        state = "it still claims to lead, but" if member.role == "leader" else "it does not lead now, and"
-        return (
-            f"{name} is cut off from the majority: {state} can neither commit a write nor confirm a read\n"
-            f"to see what is in its log: {command_hint('log')}; to read its own copy of a key: "
-            f"{command_hint(f'get KEY --endpoints {name} --consistency s')}"
-        )
+        return _why_cut_off(member)
+    if member.wait and not member.has_caught_up:
+        return f"{member.wait.sentence(name)}; see: {command_hint(f'logs {name}')}"
     if view.leader and member.member_id and not member.leader:
         return f"{name} does not hear from the leader"
     return ""
+
+
+def _why_cut_off(member: MemberView) -> str:
+    name, cure = member.name, f"to end the partition: {command_hint('heal')}"
+    if not member.has_caught_up:
+        return f"{name} is cut off from the majority: it serves no data until it has caught up; {cure}"
+    state = "it still claims to lead, but" if member.role == "leader" else "it does not lead now, and"
+    return (
+        f"{name} is cut off from the majority: {state} can neither commit a write nor confirm a read\n"
+        f"to see what is in its log: {command_hint('log')}; to read its own copy of a key: "
+        f"{command_hint(f'get KEY --endpoints {name} --consistency s')}; {cure}"
+    )

@@ -15,6 +15,7 @@ from raftkv.lab.cluster.clients import Clients
 from raftkv.lab.cluster.errors import LocalError
 from raftkv.lab.cluster.fault_text import describe_faults
 from raftkv.lab.cluster.layout import HOST, Layout, MemberPlace
+from raftkv.text.waits import DISK_FULL, Wait
 lazy from raftkv.lab.cluster.fault_client import ClusterFaults
 
 STATUS_PATH = "/raftkv/v1/status"
@@ -35,7 +36,8 @@ _ALARM = re.compile(r"(?:alarm:|ALARM )(\w+)")
 class MemberView(NamedTuple):
     """A member's own status. ``leader`` is a member id, or 0 if unknown. ``reason`` is "" if healthy.
 
-    ``alarm`` is the type of an active alarm, such as NOSPACE, or "".
+    ``alarm`` is the type of an active alarm, such as NOSPACE, or "". ``wait`` says why the member serves no
+    requests yet, if it lacks a leader or has not caught up since its start.
     """
 
     name: str
@@ -48,6 +50,8 @@ class MemberView(NamedTuple):
     reason: str
     is_learner: bool = False
     alarm: str = ""
+    wait: Wait | None = None
+    has_caught_up: bool = True
 
     @property
     def healthy(self) -> bool:
@@ -157,14 +161,18 @@ def fetch_member_status(member: MemberPlace, timeout: float, *, with_health: boo
     client = SyncClient([member.client_url], timeout, tls=member.tls)
     try:
         status = _status(client)
-        view = _view(member, status, reason="")
+        view = _view(member, status)
+        wait, has_caught_up = fetch_wait(client)
     except RaftKvError as error:
         return _no_status(member, _reason(error, member))
     except (TypeError, ValueError, KeyError, AttributeError) as error:
         return _no_status(member, f"malformed status: {error}")
-    errors = status.get("errors") or []
+    view = view._replace(wait=wait, has_caught_up=has_caught_up)
+    errors = [str(text).strip() for text in status.get("errors") or []]
+    if wait and wait != DISK_FULL:  # the health check reports a full disk as an alarm
+        errors = [wait.state, *filter(_ALARM.search, errors)]
     if errors:
-        return _unhealthy(view, ", ".join(str(text).strip() for text in errors))
+        return _unhealthy(view, ", ".join(errors))
     if not with_health:
         return view
     try:
@@ -172,6 +180,15 @@ def fetch_member_status(member: MemberPlace, timeout: float, *, with_health: boo
     except RaftKvError as error:
         return view._replace(reason=_reason(error, member))
     return view if healthy else _unhealthy(view, reason or "not healthy")
+
+
+def fetch_wait(client: SyncClient) -> tuple[Wait | None, bool]:
+    """Return what a member says it waits for, and whether it has caught up. etcd says neither."""
+    match json.loads(client.get_text("/debug/vars")):  # ``get_json`` would log in first
+        case {"raftkv.status": {"wait": {"state": state, "awaited": awaited}, "caught_up": has_caught_up}}:
+            return Wait(state, awaited), has_caught_up
+        case _:
+            return None, True
 
 
 def _unhealthy(view: MemberView, reason: str) -> MemberView:
@@ -257,7 +274,7 @@ def _no_status(member: MemberPlace, reason: str) -> MemberView:
     )
 
 
-def _view(member: MemberPlace, status: dict[str, Any], reason: str) -> MemberView:
+def _view(member: MemberPlace, status: dict[str, Any]) -> MemberView:
     return MemberView(
         name=member.name,
         client_url=member.client_url,
@@ -266,7 +283,7 @@ def _view(member: MemberPlace, status: dict[str, Any], reason: str) -> MemberVie
         term=int(status.get("raftTerm", 0)),
         commit=int(status.get("raftIndex", 0)),
         applied=int(status.get("raftAppliedIndex", 0)),
-        reason=reason,
+        reason="",
         is_learner=bool(status.get("isLearner")),
     )
 

@@ -7,6 +7,9 @@ import pytest
 
 from raftkv.cli.exits import Exit
 from raftkv.cli.main import main
+from raftkv.client import SyncClient
+from raftkv.client.errors import NOT_CAUGHT_UP
+from raftkv.text.waits import CATCHING_UP
 
 HEADER = {"cluster_id": "171", "member_id": "10", "raft_term": "2"}
 N1 = {
@@ -133,4 +136,12 @@ def test_a_member_that_has_not_caught_up_is_explained(json_member, capsys):
     error, advice = capsys.readouterr().err.split("\n", 1)
     assert error == text
     assert "another member" in advice
-    assert "wal dump" in advice
+    assert "needs a majority" in advice
+
+
+def test_a_remote_member_that_has_not_caught_up_is_asked_why(json_member, capsys, monkeypatch):
+    server = json_member({"code": 14, "message": NOT_CAUGHT_UP}, 503)
+    variables = {"raftkv.status": {"caught_up": False, "wait": CATCHING_UP._asdict()}}
+    monkeypatch.setattr(SyncClient, "get_text", lambda _, path: json.dumps({"/debug/vars": variables}[path]))
+    main(["member", "list", "--endpoint", server.url, "--command-timeout", "1s"])
+    assert CATCHING_UP.sentence(server.url) in capsys.readouterr().err

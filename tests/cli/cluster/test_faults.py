@@ -68,7 +68,7 @@ def test_partition_is_visible_survives_a_restart_and_heals(healed: Command) -> N
     assert healed("put", "k", "of the majority", "--endpoint", endpoint(healed, "n2")).returncode == Exit.OK
     restarted = healed("restart", "1")
     assert restarted.returncode == Exit.NO_LEADER
-    assert "the network is partitioned; undo with: raftkv heal" in restarted.stdout
+    assert "until it has caught up; to end the partition: raftkv heal" in restarted.stdout
     assert healed.json("status")["faults"] == ["n1-n2 cut", "n1-n3 cut"]
     assert healed("heal").stdout == "healed: n1-n2 cut; n1-n3 cut\n"
     assert healed("heal").stdout == "there were no faults\n"

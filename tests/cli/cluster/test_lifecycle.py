@@ -79,7 +79,7 @@ def test_status_reports_no_leader_until_a_majority_restarts(command: Command, po
     assert dark.stdout.count("not running") == 3
     alone = command("restart", "n1")
     assert alone.returncode == Exit.NO_LEADER
-    assert "too few members are running" in alone.stdout
+    assert "a majority is 2; to go on: raftkv restart n2 n3" in alone.stdout
     assert command("restart", "n2").returncode == Exit.OK
     assert command.pids()["n1"] is not None
     assert command("status").returncode == Exit.UNREACHABLE

@@ -1,5 +1,6 @@
 """The table of ``raftkv log``, for logs that no cluster has to produce."""
 
+from dataclasses import replace
 from urllib.parse import parse_qsl, urlsplit
 
 import pytest
@@ -8,8 +9,8 @@ from hypothesis import strategies as st
 from rich.cells import cell_len
 
 from raftkv.cli.cluster.log_table import format_logs
-from raftkv.lab.cluster.errors import command_hint
-from raftkv.lab.cluster.raft_logs import MemberLog, fetch_logs
+from raftkv.client import NoAnswer
+from raftkv.lab.cluster.raft_logs import LogSource, MemberLog, fetch_logs, leader_of
 
 
 def log(name, role, *entries, first=1, commit=None):
@@ -29,10 +30,10 @@ def test_a_diverging_log_is_marked_and_bookkeeping_takes_one_row():
     logs = [
         log("n1", "leader", *common, (2, "put x 2"), commit=4),
         log("n2", "leader", *common, (3, ""), (3, "put x 3")),
-        MemberLog("n3", "paused"),
+        MemberLog("n3", "etcdserver: permission denied"),
     ]
     assert format_logs(logs, range(1, 7), 80) == [
-        "INDEX  n1 (leader)    n2 (leader)    n3 (paused)",
+        "INDEX  n1 (leader)    n2 (leader)    n3 (refused)",
         "1-2    t2 (internal)  t2 (internal)  (unknown)",
         "3      t2 put x 1     t2 put x 1     (unknown)",
         "4      t2 put x 1     t2 put x 1     (unknown)",
@@ -41,9 +42,29 @@ def test_a_diverging_log_is_marked_and_bookkeeping_takes_one_row():
         "t3: term 3. (internal): the members' bookkeeping. ?: not known to be committed.",
         "n1 still claims to lead, in term 2.",
         "n1 differs from the leader from index 5.",
-        "n3 cannot be asked. To read the log on its disk:",
-        f"  {command_hint('wal dump n3')}",
+        "n3: etcdserver: permission denied",
     ]
+
+
+def test_a_log_from_disk_is_titled_so_and_its_mark_is_explained_where_it_could_mislead():
+    leader = log("n2", "leader", (2, "a"), (3, "b"))
+    lagging = replace(log("n1", "", (2, "a"), (3, "b"), commit=1), on_disk="paused")
+    assert format_logs([lagging, leader], range(1, 3), 80) == [
+        "INDEX  n1 on disk (paused)  n2 (leader)",
+        "1      t2 a                 t2 a",
+        "2      t3 b ?               t3 b",
+        "t3: term 3. ?: not known to be committed.",
+        "The commit index on a disk lags, so an entry with a ? there may be committed.",
+    ]
+    deposed = replace(log("n1", "", (2, "a"), (2, "lost"), commit=1), on_disk="not running")
+    assert format_logs([deposed, leader], range(1, 3), 80)[4:] == ["n1 differs from the leader from index 2."]
+
+
+def test_only_an_entry_on_a_disk_proves_a_later_leader():
+    leader = log("n2", "leader", (2, "a"))
+    candidate = replace(log("n1", "", (2, "a")), term=3, on_disk="not running")
+    successor = replace(log("n1", "", (2, "a"), (3, "")), on_disk="not running")
+    assert (leader_of([candidate, leader]), leader_of([successor, leader])) == (leader, None)
 
 
 def test_a_snapshot_stands_for_the_entries_that_it_replaced():
@@ -77,10 +98,25 @@ class FakeMember:
         return indexes | {"entries": entries[int(query["from"]) - 1 : int(query["to"])], "next": 0}
 
 
-def test_a_difference_before_the_latest_entries_is_found():
+def test_a_difference_before_the_latest_entries_is_found(tmp_path):
     members = {"n1": FakeMember("follower", [1, 2, 2, 2]), "n2": FakeMember("leader", [1, 2] + [3] * 50)}
-    (behind, leader), indexes = fetch_logs(members, 5)
+    (behind, leader), indexes = fetch_logs(
+        {name: LogSource(tmp_path, one) for name, one in members.items()}, 5
+    )
     assert (behind.first_difference(leader), indexes) == (3, range(48, 53))
+
+
+@pytest.mark.parametrize("failing", ["/raftkv/v1/status", "/raftkv/v1/log"])
+def test_a_member_that_stops_answering_is_looked_for_on_disk(tmp_path, failing):
+    class Dying(FakeMember):
+        def get_json(self, path):
+            if path.startswith(failing):
+                raise NoAnswer("timed out")
+            return super().get_json(path)
+
+    (found,), _ = fetch_logs({"n1": LogSource(tmp_path, Dying("leader", [1]))}, 5)
+    assert (found.on_disk, found.entries) == ("no answer", {})
+    assert found.problem.endswith("there is no log")
 
 
 @pytest.mark.parametrize(("value", "shown"), [("1 ?", '"put x 1 ?"'), ("\x1b[2J\n", r"put x \x1b[2J\n")])

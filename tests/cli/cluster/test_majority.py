@@ -1,17 +1,22 @@
 """Commands during faults: they reach the majority, take members by name, and explain a failure."""
 
 import json
+import re
+import shutil
 from unittest.mock import Mock
 
 import pytest
 
 from raftkv.cli.exits import Exit
+from raftkv.cli.main import main
 from raftkv.cli.transport import CommandClient, ConnectionOptions
 from raftkv.client import SyncClient
 from raftkv.lab.cluster import LocalCluster
 from raftkv.lab.cluster.layout import load
 from raftkv.lab.cluster.processes import wait_until
+from raftkv.lab.cluster.quorum import explain_failure
 from raftkv.lab.cluster.routing import serving_first
+from raftkv.text.waits import CATCHING_UP
 from tests.cli.command import SECONDS, Here, must
 
 PATIENT = ("--command-timeout", "30s")  # a busy machine may need several elections
@@ -169,15 +174,79 @@ def test_several_members_are_signalled_only_if_all_names_are_valid(cluster):
 
 
 @pytest.mark.e2e
-def test_a_member_that_starts_alone_shows_its_status_and_says_how_to_read_its_log(cluster):
-    must(cluster, "kill", "1", "2", "3")
-    assert cluster("restart", "n3").returncode == Exit.NO_LEADER
-    for words in (["log"], ["get", "x", "--consistency", "s"]):
-        refused = cluster(*words)
-        assert refused.returncode != Exit.OK
-        assert "wal dump" in refused.stderr
-    assert "only n3 of n1, n2, n3 is running" in refused.stderr
+def test_every_view_says_that_a_member_that_starts_alone_lacks_a_majority(cluster):
+    must(cluster, "put", "alone", "v", "--endpoints", "n3")
+    must(cluster, "down")
+    for words in (["restart", "n3"], ["status"], ["get", "x", "--consistency", "s"]):
+        done = cluster(*words)
+        assert done.returncode == Exit.NO_LEADER
+        story = "only n3 of n1, n2, n3 is running, and a majority is 2; to go on: raftkv restart n1 n2"
+        assert story in done.stdout + done.stderr
+    assert cluster.json("status")["members"][2]["reason"] == "no majority"
+    assert "n3 is waiting for a majority: it reaches 1 of 3 voters" in cluster("doctor").stdout
+    table = must(cluster, "log", "n3")
+    assert "n3 on disk (no majority)" in table
+    assert "put alone v" in table
     assert load(cluster.root).member("n3").client_url in cluster("endpoint", "status", "--cluster").stdout
+
+
+@pytest.mark.e2e
+def test_every_view_says_that_a_member_is_catching_up(cluster, monkeypatch, capsys):
+    """A real catch-up ends too soon, so only the member's report of it is replaced."""
+    n3 = load(cluster.root).member("n3")
+
+    def fetch_wait(client):
+        return (CATCHING_UP, False) if client._first.url == n3.client_url else (None, True)
+
+    monkeypatch.setattr("raftkv.lab.cluster.status.fetch_wait", fetch_wait)
+    story = "n3 is waiting for the leader's latest entries: it is catching up"
+    assert story in explain_failure(load(cluster.root), ["n3"])
+    for words, expected in (
+        (["status"], story),
+        (["doctor"], story),
+        (["log", "n3"], "on disk (catching up)"),
+    ):
+        main([*words, "--data", str(cluster.root)])
+        assert expected in capsys.readouterr().out
+
+
+@pytest.mark.e2e
+def test_log_shows_what_a_killed_leader_could_not_commit_until_it_is_replaced(steady):
+    def newest():
+        (member,) = steady.json("log", "n1", "-n", "1")["members"]
+        return member | member["entries"][0]
+
+    must(steady, "leader", "--transfer", "n1")
+    must(steady, "snapshot", "take", "n1")
+    must(steady, "partition", "n1")
+    assert steady("put", "x", "lost", "--endpoints", "n1", *IMPATIENT).returncode == Exit.UNKNOWN
+    assert wait_until(lambda: newest()["durable"], SECONDS)
+    asked = newest()
+    must(steady, "kill", "n1")
+    assert newest() == asked | {
+        "on_disk": "not running",
+        "role": "",
+        **dict.fromkeys(("durable", "committed", "applied")),
+        **{key: newest()[key] for key in ("first_index", "commit_index", "entries")},
+    }
+    assert (asked["text"], asked["committed"], asked["snapshot_index"] > 0) == ("put x lost", False, True)
+    must(steady, "put", "x", "kept", *PATIENT)
+    assert f"n1 differs from the leader from index {asked['index']}." in must(steady, "log")
+    must(steady, "heal")
+    must(steady, "restart", "n1")
+    table = must(steady, "log", "n1")
+    assert ("put x kept" in table, "put x lost" in table, "on disk" in table) == (True, False, False)
+
+
+@pytest.mark.e2e
+def test_log_reads_a_stopped_cluster_and_names_a_log_that_is_missing(steady):
+    must(steady, "down")
+    shutil.rmtree(steady.root / "n2/data")
+    table = must(steady, "log", COLUMNS="200")
+    assert re.search(r"^1 +t1 voters n\d n\d n\d +\(unknown\) +t1 voters", table, re.MULTILINE)
+    assert "n2: its log on disk cannot be read" in table
+    done = steady("log", "n2")
+    assert (done.returncode, "raftkv doctor" in done.stderr) == (Exit.FAILED, True)
 
 
 @pytest.mark.e2e
@@ -188,17 +257,13 @@ def test_wal_takes_a_name_unless_that_is_a_data_directory(cluster):
 
 
 @pytest.mark.e2e
-def test_log_pages_through_large_entries_and_names_a_silent_member(cluster):
+def test_log_pages_through_large_entries_and_reads_a_paused_member_from_disk(cluster):
     for key in "abc":
         must(cluster, "put", key, "v" * 200_000, "--endpoints", "n1")
     must(cluster, "pause", "n3")
     first, third = cluster.json("log", "n1", "3", "-n", "3")["members"]
     assert [entry["text"][:7] for entry in first["entries"]] == ["put a v", "put b v", "put c v"]
-    assert (third["problem"], third["entries"]) == ("paused", [])
-    done = cluster("log", "n3")
-    assert done.returncode == Exit.UNREACHABLE
-    assert "raftkv resume n3" in done.stderr
-    assert "start a cluster" not in done.stderr
+    assert (first["on_disk"], third["on_disk"], third["problem"]) == ("", "paused", "")
 
 
 @pytest.mark.e2e
@@ -224,6 +289,10 @@ def test_log_needs_root_and_shows_no_password(tmp_path):
         assert all(member["entries"] for member in json.loads(output)["members"])
         assert "sesame" not in output
         assert "$2" not in output  # a bcrypt hash
+        must(command, "kill", "n2")
+        output = must(command, "log", "--user", "root:sesame", "--json")
+        assert [member["on_disk"] for member in json.loads(output)["members"]] == ["no login", "not running"]
+        assert ("AuthUserAddRequest" in output, "sesame" in output, "$2" in output) == (True, False, False)
     finally:
         command.end()
 
