@@ -155,6 +155,9 @@ def _with_commands(advice: str) -> str:
 
 # ---------------------------------------------------------------- options of suggested commands
 
+_ONLY_LOOK = ("status", "ps", "top", "log", "logs", "doctor", "wal")
+"""Subcommands of the local cluster that ``RAFTKV_ENDPOINTS`` never makes refuse."""
+
 
 def options_for_hint(
     arguments: argparse.Namespace, words: Sequence[str], line: Sequence[Sequence[str]]
@@ -177,8 +180,11 @@ def options_for_hint(
     if urls and (arguments.endpoint or deletes):
         options["--endpoints"] = ",".join(map(_without_login, given))
     if not urls or urls != given:
-        would_stray = needs_endpoints and _variables_name_other_cluster(arguments)
-        options |= _data_option(arguments, deletes=deletes, also_default=would_stray)
+        if "--endpoints" in flags:
+            would_stray = needs_endpoints and _variables_name_other_cluster(arguments)
+        else:
+            would_stray = bool(os.environ.get("RAFTKV_ENDPOINTS")) and words[0] not in _ONLY_LOOK
+        options |= _data_option(arguments, words, deletes=deletes, also_default=would_stray)
     # The advice to ``add`` follows a ``remove``, and needs the same login.
     repeats_login = "--user" in flags and (bool(options) or deletes or words[0] == "add")
     if repeats_login and (user := (arguments.user or "").partition(":")[0]):
@@ -233,13 +239,18 @@ def _deletes(arguments: argparse.Namespace, words: Sequence[str]) -> bool:
     return words[0] in ("clean", "remove", "del", "compaction")
 
 
-def _data_option(arguments: argparse.Namespace, *, deletes: bool, also_default: bool) -> dict[str, str]:
-    """Return ``--data``, unless a suggested command finds the cluster of ``arguments`` without it."""
+def _data_option(
+    arguments: argparse.Namespace, words: Sequence[str], *, deletes: bool, also_default: bool
+) -> dict[str, str]:
+    """Return ``--data``, unless the suggested ``words`` find the cluster of ``arguments`` without it."""
     directory = cluster_directory(arguments)
     is_here = not arguments.data and directory == default_root(os.environ, Path.cwd())
     if is_here and not os.path.exists(directory / MARKER):  # noqa: PTH110 - it must not raise
         return {}
-    find = default_root if deletes else nearest_root  # a parent's cluster is deleted only by its name
+    # A parent's cluster is deleted, or started with options, only by its name.
+    is_start = words[0] in ("up", "restart") or [*words[:2]] == ["kube", "up"]
+    has_options = any(word.startswith("-") for word in words)
+    find = default_root if deletes or (is_start and has_options) else nearest_root
     found = {find(environ, Path.cwd()) for environ in ([os.environ, {}] if deletes else [os.environ])}
     return {} if found == {directory.absolute()} and not also_default else {"--data": str(directory)}
 

@@ -396,22 +396,16 @@ def refuse_other_endpoints(arguments: argparse.Namespace, *, changes: bool = Fal
     This is for subcommands that choose their cluster by its directory, and so would ignore the flag. For one
     that ``changes`` the cluster, ``RAFTKV_ENDPOINTS`` counts too.
     """
-    if (arguments.endpoint or changes) and (layout := layout_beside_other_endpoints(arguments)):
-        source = "--endpoints " if arguments.endpoint else "RAFTKV_ENDPOINTS="
-        shown = ",".join(given_endpoints(arguments)).rpartition("@")[2]  # without USER:PASSWORD
-        raise ConfigError(
-            f"{source}{shown} names no member of the local cluster, on which this subcommand would act; "
-            f"if you mean that one, add: --data {console.quote(str(layout.root))}"
-        )
-
-
-def layout_beside_other_endpoints(arguments: argparse.Namespace) -> Layout | None:
-    """Return the default local cluster, if endpoints are given and none of them is a member of it."""
-    given = [] if arguments.data else given_endpoints(arguments)
+    given = given_endpoints(arguments) if (arguments.endpoint or changes) and not arguments.data else []
     layout = find_layout(arguments) if given else None
     if layout is None or any(is_member_name(one) or _loopback_port(one) in layout.ports for one in given):
-        return None
-    return layout
+        return
+    source = "--endpoints " if arguments.endpoint else "RAFTKV_ENDPOINTS="
+    shown = ",".join(given).rpartition("@")[2]  # without USER:PASSWORD
+    raise ConfigError(
+        f"{source}{shown} names no member of the local cluster, on which this subcommand would act; "
+        f"if you mean that one, add: --data {console.quote(str(layout.root))}"
+    )
 
 
 def _loopback_port(url: str) -> int | None:

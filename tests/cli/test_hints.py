@@ -99,6 +99,7 @@ def test_hint_gets_the_options_that_it_takes_and_lacks(suggest, typed, hints, ex
 def test_endpoints_in_the_environment_do_not_divert_a_hint(suggest, monkeypatch):
     monkeypatch.setenv("RAFTKV_ENDPOINTS", "a:1")
     assert suggest("doctor", "defrag; ps") == "defrag --data ROOT; ps"
+    assert suggest("doctor", "status; up; heal") == "status; up --data ROOT; heal --data ROOT"
     assert suggest("get k", "defrag") == "defrag"
     assert suggest("get k", "del k") == "del k --endpoints a:1"
     assert suggest("get k", "compaction 5; defrag") == "compaction 5 --endpoints a:1; defrag --endpoints a:1"
@@ -118,13 +119,15 @@ def test_down_names_a_temporary_cluster_above_because_it_deletes_it(here, sugges
     assert suggest("heal", "down; up") == "down --data ROOT; up --data ROOT"
 
 
-def test_from_a_subdirectory_only_hints_that_delete_name_the_cluster(here, suggest, monkeypatch):
+def test_from_a_subdirectory_only_hints_that_change_it_name_the_cluster(here, suggest, monkeypatch):
     monkeypatch.chdir(here.directory / "my second")
     assert suggest("status", "restart n1; up; kube up") == "restart n1; up; kube up"
     assert suggest("status", "clean") == "clean --data ROOT"
     assert suggest("clean", "up") == "up"
+    for hint in ("up --chaos", "up -n 1", "kube up --ports auto", "restart n1 --force-new-cluster"):
+        assert suggest("status", hint) == f"{hint} --data ROOT"
     (here.root / layout.MARKER).unlink()
-    assert suggest("doctor", "up --restore backup") == "up --restore backup"
+    assert suggest("doctor", "up --restore backup") == "up --restore backup --data ROOT"
 
 
 def test_advice_to_delete_outlasts_the_variable(here):

@@ -163,7 +163,7 @@ def for_restore(existing: Layout | None, backup: Path) -> str:
     if existing is None:
         return commands([console.join(words)])
     if is_inside(backup, existing):
-        return f" first move the backup out of {existing.root}, which must become empty, and try again"
+        return f" first move the backup out of {existing.root}, where clean could delete it, and try again"
     if existing.ports != DEFAULT_PORTS[: len(existing.ports)]:
         words += ["--ports", ",".join(map(str, existing.ports))]
     elif len(existing.members) != 3:
