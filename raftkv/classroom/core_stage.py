@@ -3,13 +3,14 @@
 It accepts the commands of ``raftkv.lab.rafttest.script``. Every invariant is checked after every step.
 """
 
+import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from raftkv.classroom.claims import CLAIMS, NO_EXCEPTION, PROGRESS, Claim, claim_of
 from raftkv.classroom.script import Broken
-from raftkv.lab.invariants.rules import Observer, RuleViolated
+from raftkv.lab.invariants.rules import Observer, RuleViolated, Violation
 from raftkv.lab.rafttest.cluster import CoreMaker, Impossible, NotLive, parts_of
 from raftkv.lab.rafttest.schedules import Schedule
 from raftkv.lab.rafttest.script import Setup
@@ -85,7 +86,7 @@ def as_claims() -> Iterator[None]:
         raise
     except RuleViolated as error:
         violation = error.violation
-        detail = f"n{violation.node_id}: {violation.detail}"
+        detail = describe_violation(violation)
         raise Broken(claim_of(violation.rule), detail, node_id=violation.node_id) from None
     except NotLive as error:
         raise Broken(PROGRESS, str(error)) from error
@@ -125,3 +126,8 @@ def simpler(command: str, script: Script) -> list[str]:
             return [f"stand {server}"]
         case _:
             return []
+
+
+def describe_violation(violation: Violation) -> str:
+    """Say what a server has done. The course calls member 3 ``n3``."""
+    return re.sub(r"\bmember (?=\d+\b)", "n", f"member {violation.node_id}: {violation.detail}")

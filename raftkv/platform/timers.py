@@ -6,7 +6,9 @@ One of three mechanisms supplies the ticks:
 - On Windows, a thread that simulates a signal. It cannot interrupt a blocking call, so it runs the check
   itself, and ends an isolated process if that fails.
 - In a browser, which has neither, ``sys.monitoring`` reports each turn of a loop in code that is not part of
-  raftkv or the standard library.
+  raftkv or the standard library. A tab can be starved or suspended at any time, so no clock is read there.
+  Wall-clock time is the number of those turns, plus the seconds for which the code asks to sleep, and CPU
+  time stands still.
 
 None of them can interrupt a loop inside one C function; ``isolation`` deals with that.
 """
@@ -24,18 +26,22 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from types import CodeType, FrameType
+from typing import Any
 
 from raftkv.platform import isolation
 
 TICK_SECONDS = 0.02
 """The resolution of all timers."""
 
+TURNS_PER_TICK = 6_000
+"""Turns of loops that count as a tick in a browser. A second is 300,000 of them."""
+
 Clock = Callable[[], float]
 
 Check = Callable[[FrameType | None], bool | None]
 """Gets the running frame. It may raise, or return True to be called again at the next tick."""
 
-_LIBRARIES = tuple(str(path) + os.sep for path in (Path(__file__).parents[1], Path(os.__file__).parent))
+_LIBRARIES = (f"{Path(__file__).parents[1]}{os.sep}", f"{Path(os.__file__).parent}{os.sep}", "<frozen ")
 _MONITORING_TOOL = 4
 
 
@@ -80,8 +86,7 @@ def _tick(frame: FrameType | None) -> None:
 
 def _ticks(*, cpu: bool) -> AbstractContextManager[Clock]:
     if sys.platform == "emscripten":
-        _monitor_loops()
-        return nullcontext(time.perf_counter)
+        return nullcontext((lambda: 0.0) if cpu else _counting_clock())
     if not hasattr(signal, "setitimer"):
         _ticker()
         return nullcontext(time.process_time if cpu else time.perf_counter)
@@ -142,15 +147,32 @@ def _ticker() -> None:
 
 
 @cache
-def _monitor_loops() -> None:
+def _counting_clock() -> Clock:
+    """Start to supply ticks from the turns of loops and from ``time.sleep``. Return their clock."""
     monitoring = sys.monitoring
+    turns = 0
+    slept = 0.0
 
     def on_jump(code: CodeType, _source: int, _target: int) -> object:
-        if code.co_filename.startswith((*_LIBRARIES, "<frozen ")):
+        nonlocal turns
+        if code.co_filename.startswith(_LIBRARIES):
             return monitoring.DISABLE
-        _tick(sys._getframe(1))  # noqa: SLF001
+        turns += 1
+        if turns % TURNS_PER_TICK == 0:
+            _tick(sys._getframe(1))  # noqa: SLF001
         return None
+
+    def on_audit(event: str, arguments: tuple[Any, ...]) -> None:
+        nonlocal slept
+        if event != "time.sleep" or not _timers:
+            return
+        end = slept + arguments[0]
+        while slept < end:
+            slept = min(slept + TICK_SECONDS, end)
+            _tick(sys._getframe(1))  # noqa: SLF001
 
     monitoring.use_tool_id(_MONITORING_TOOL, "raftkv")
     monitoring.register_callback(_MONITORING_TOOL, monitoring.events.JUMP, on_jump)
     monitoring.set_events(_MONITORING_TOOL, monitoring.events.JUMP)
+    sys.addaudithook(on_audit)
+    return lambda: turns / TURNS_PER_TICK * TICK_SECONDS + slept

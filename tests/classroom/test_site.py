@@ -216,6 +216,39 @@ def test_only_an_answer_that_ignores_its_twist_violates_it(twist):
     assert violated(lessons()[14].twisted(twist).answer) == []
 
 
+def test_a_server_that_stops_itself_after_a_violation_is_not_called_a_bug_of_raftkv():
+    source = lessons()[2].answer.replace("self.voted_for in (NO_NODE, message.source)", "True")
+    script = ["cluster 3", "campaign n1; campaign n2", *["deliver"] * 5]
+    first, *others, last = frames(script, answer(2, source))[-1]["violations"]
+    details = {one["name"]: one["detail"] for one in others}
+    assert re.fullmatch(r"n[12]: n[12] was already elected in term 2\.", details["one_leader_a_term"])
+    assert last["detail"] == (
+        f"After the violation at step {first['move']}, a server has stopped itself: two leaders in term 2."
+    )
+
+
+COUNTED_TURNS = """
+import sys, threading
+from raftkv.classroom.answer import Endless, no_endless_call
+from pathlib import Path
+sys.platform = "emscripten"
+code = compile("for turn in range(10**9):\\n if turn < 5: hold_up(delay)", "answer.py", "exec")
+for delay in (0, 0.4):
+    names = {"hold_up": threading.Event().wait, "delay": delay}
+    try:
+        with no_endless_call(Path("answer.py")):
+            exec(code, names)
+    except Endless:
+        print(names["turn"])
+"""
+
+
+@pytest.mark.slow
+def test_in_a_browser_a_call_has_the_same_budget_of_turns_however_long_it_is_held_up():
+    turns = subprocess.check_output([sys.executable, "-c", COUNTED_TURNS], text=True).split()
+    assert list(map(int, turns)) == [pytest.approx(300_000, rel=0.1)] * 2
+
+
 def test_an_answer_that_does_not_load_is_refused():
     assert (
         "your code cannot run" in json.loads(call("play", json.dumps([answer(6, "("), ELECTED, {}])))["error"]

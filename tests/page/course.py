@@ -137,6 +137,11 @@ def stored(page, name):
     return page.evaluate(f"(name) => JSON.parse(localStorage.getItem({key}))", name)
 
 
+def store(page, name, value):
+    key = "`raftkv ${location.pathname} ${name}`"
+    page.evaluate(f"([name, value]) => localStorage.setItem({key}, JSON.stringify(value))", [name, value])
+
+
 def type_all(page, source):
     page.locator(".cm-content:visible").press("ControlOrMeta+a")
     page.keyboard.insert_text(source)
@@ -175,6 +180,12 @@ def visit(page, address):
 
 def click(page, name):
     page.get_by_role("button", name=name, exact=True).click()
+
+
+def press_enter(locator):
+    """Press a control as if Tab had led to it. After a click, Enter is a clicker's key."""
+    locator.page.keyboard.press("Tab")
+    locator.press("Enter")
 
 
 def make_move(page, target, label):

@@ -24,7 +24,7 @@ export default [
     languageOptions: {
       globals: {
         ...globals.browser,
-        ...shared("at clamp clipped clusterView isCommand isShortcut make onlyIfNew onShortcut replayOf roleText writeClusterLegend"),
+        ...shared("at clamp clipped clusterView isCommand isShortcut isTabbing make onlyIfNew onShortcut replayOf roleText writeClusterLegend"),
       },
     },
   },

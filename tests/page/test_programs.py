@@ -148,7 +148,7 @@ def test_reset_of_a_repair_asks_first_and_removes_the_verdict_with_its_mark(page
         ("while True: pass", "it runs for ever without an `await`", True),
         ("client.put('seat', name)", "lacks its `await`", True),
         ("import logging, secrets; logging.info(secrets.token_hex()); 1 / 0", "ZeroDivisionError", True),
-        ("sum(range(10**18))", "It computes for ever", False),
+        ("sum(range(10**18))", "No verdict. Python was silent", False),
         ("await client.put('seat', '<img src=x>'); return '<img src=x>'", "This schedule breaks it", False),
     ],
 )

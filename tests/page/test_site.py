@@ -166,7 +166,7 @@ def test_link_that_would_take_minutes_is_refused(page):
 def test_slow_run_can_be_stopped(page):
     visit(page, link_to("raftkv", ["cluster 9", "timeout n1", "stabilize", *["tick all 2"] * 2900]))
     page.locator("#stop-run").click(timeout=START_MILLISECONDS)
-    expect(page.locator("#notice")).to_contain_text("you have stopped it")
+    expect(page.locator("#notice")).to_contain_text("You have stopped it")
 
 
 def test_exercise_0_is_drawn_and_answered_on_the_page(page):
@@ -265,14 +265,19 @@ def test_reference_solution_is_right(page, number):
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    "body",
+    ("body", "result"),
     [
-        "return sum(iter(int, 1))",
-        "while True:\n\t\t\ttry:\n\t\t\t\twhile True: pass\n\t\t\texcept BaseException: pass".expandtabs(4),
+        ("return sum(iter(int, 1))", "No verdict"),
+        (
+            "while True:\n\t\t\ttry:\n\t\t\t\twhile True: pass\n\t\t\texcept BaseException: pass".expandtabs(
+                4
+            ),
+            "returns without blocking",
+        ),
     ],
 )
-def test_answer_that_cannot_be_interrupted_gets_a_verdict_and_python_restarts(page, body):
-    assert "returns without blocking" in verdict(page, 6, METHOD + body)
+def test_answer_that_cannot_be_interrupted_gets_a_result_and_python_restarts(page, body, result):
+    assert result in verdict(page, 6, METHOD + body)
     assert verdict(page, 6, lessons()[6].answer).startswith("✓ Right")
 
 

@@ -9,6 +9,7 @@
 ``chapter``     reads those files
 ``recording``   runs their scripts while the site is built, so that the page needs no Python
 ``calls``       the functions that the page calls; they run in a Web Worker
+``limits``      what the browser's Python cannot run, and so gets no verdict
 ``playground``  a test cluster that runs a script one move at a time
 ``cores``       the cores that it can run, and the flawed ones that lack one rule
 ``scene``       a playground with a client, and the larger moves of a chapter

@@ -15,7 +15,9 @@ from random import Random
 from typing import Any
 
 from raftkv.classroom.answer import no_endless_call
+from raftkv.classroom.claims import NO_VERDICT
 from raftkv.classroom.core_rules import CoreRules
+from raftkv.classroom.core_stage import describe_violation
 from raftkv.classroom.exercise import Lesson
 from raftkv.classroom.script import failure_from, no_breakpoint
 from raftkv.classroom.script_check import checks_of
@@ -203,13 +205,20 @@ class Playground:
         except KeyboardInterrupt:
             raise
         except BaseException as error:  # noqa: BLE001 (student code can raise anything, even SystemExit)
-            failure = failure_from(error, (), self._answer)
-            self.stopped = True
-            first_line, _, _ = failure.detail.partition("\n")
-            self._note("stopped", rule="The run cannot continue.", source=failure.place, detail=first_line)
+            self._stop(error)
         self._news += [*self._served_reads(), *self._new_commits()]
         self.frame = self._frame(move)
         self._frames.append(self.frame)
+
+    def _stop(self, error: BaseException) -> None:
+        """End the run after an exception. A core asserts what an earlier violation has made false."""
+        self.stopped = True
+        failure = failure_from(error, (), self._answer)
+        detail, _, _ = failure.detail.partition("\n")
+        if failure.claim == NO_VERDICT and self._violations and isinstance(error, AssertionError):
+            step = min(violation["move"] for violation in self._violations.values())
+            detail = f"After the violation at step {step}, a server has stopped itself: {error}."
+        self._note("stopped", rule="The run cannot continue.", source=failure.place, detail=detail)
 
     def _run(self, command: str) -> None:
         verb, *words = command.split()
@@ -241,9 +250,9 @@ class Playground:
 
         def check(step: Step, ledger: Ledger) -> None:
             if rule.name not in self._violations and (detail := rule.check(step, ledger)):
-                member = name(step.node_id)
-                place = self._timeline.locate(Violation(rule, step.node_id, detail))
-                self._note(rule.name, rule.text, rule.citation, f"{member}: {detail}.", **place)
+                violation = Violation(rule, step.node_id, detail)
+                place = self._timeline.locate(violation)
+                self._note(rule.name, rule.text, rule.citation, f"{describe_violation(violation)}.", **place)
 
         return rule._replace(check=check)
 

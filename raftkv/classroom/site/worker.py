@@ -6,11 +6,15 @@ base class or a module, which must affect neither the next verdict nor the chapt
 
 import json
 import sys
+from contextlib import nullcontext
 from types import ModuleType
 from typing import Any
 
 from raftkv.classroom.allowed_modules import ALLOWED_MODULES
+from raftkv.classroom.exercise import lessons
 from raftkv.classroom.site import calls
+from raftkv.classroom.site.limits import within_limits
+from raftkv.errors import ConfigError
 
 
 class Namespaces:
@@ -49,11 +53,19 @@ class Worker:
         self._playing: dict[str, Any] | None = None  # the answer whose changes are in effect
 
     def call(self, name: str, arguments: str) -> str:
-        """Call a function as ``calls.call`` does."""
+        """Call a function as ``calls.call`` does. A limit of the page's Python is an ``error`` too."""
         values = json.loads(arguments)
+        code = _readers_code(name, values)
+        try:
+            with within_limits(*code) if code else nullcontext():
+                return self._call(name, values, runs_readers_code=code is not None)
+        except ConfigError as error:
+            return json.dumps({"error": str(error)})
+
+    def _call(self, name: str, values: list[Any], *, runs_readers_code: bool) -> str:
         answer = values[0] if name == "play" and isinstance(values[0], dict) else None
         if answer and answer == self._playing and not values[2].get("restart"):
-            return calls.call(name, arguments)
+            return calls.call(name, json.dumps(values))
         if self._before_answer is not None:
             self._before_answer.restore()
         self._before_answer, self._playing = None, answer
@@ -62,9 +74,19 @@ class Worker:
             values[2]["restart"] = True  # which loads the answer again
         elif name == "check":
             calls.prepare(values[0])
-        if answer or name == "check" or (name == "programs" and values[1] == "judge"):
+        if runs_readers_code:
             self._before_answer = Namespaces()
         return calls.call(name, json.dumps(values))
+
+
+def _readers_code(name: str, values: list[Any]) -> tuple[str, str] | None:
+    """Return the reader's source that a call runs, if any, and the name of its file."""
+    match name, values:
+        case ("check", [number, source, _]) | ("play", [{"number": number, "source": source}, *_]):
+            return source, f"{lessons()[number].name}.py"
+        case "programs", [_, "judge", _, source]:
+            return source, "<program>"  # as in ``programs.source``, which may not be installed yet
+    return None
 
 
 call = Worker().call

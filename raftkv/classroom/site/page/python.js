@@ -1,16 +1,28 @@
 // Calls Python in the Web Worker, one call at a time. A worker that hangs or crashes is replaced.
 import { addressOf, fetchData, loadingCourse, reloadIfOutdated } from "./course.js";
 
-const STUCK_SECONDS = 5; // without a pulse; see worker.js
+const SILENT_SECONDS = 10; // without a pulse, after which a call is given up; see worker.js
 const SLOW_SECONDS = 2; // after which a run of the playground can be stopped
 const DOWNLOAD_SHARE = 0.85; // of the progress bar; the rest is Python's start
 const PREPARE_SHARE = 0.95; // of the progress bar, while Python imports what the page will call
 
-// The call did not return: `reason` is "stuck", "stopped" or "crash".
-export class Interrupted extends Error {
-  constructor(reason, message) {
-    super(message);
+const INTERRUPTIONS = {
+  stopped: "You have stopped it.",
+  crash: "Python failed, and was restarted. Try again.",
+  silent:
+    `Python was silent for ${SILENT_SECONDS} seconds, and was restarted. The computer may be busy, so try again. ` +
+    "If it happens again on your own code, look for a function such as sum that is given an endless sequence.",
+  endless:
+    "A call used up its budget of steps and went on, so Python was restarted. " +
+    "Look for a loop that catches every exception.",
+};
+
+// The call did not return, for a `reason` of INTERRUPTIONS. Only "endless" is a fact about the reader's code.
+class Interrupted extends Error {
+  constructor(reason, detail) {
+    super(detail ? `${INTERRUPTIONS[reason]} (${detail})` : INTERRUPTIONS[reason]);
     this.reason = reason;
+    this.detail = detail;
   }
 }
 
@@ -48,7 +60,8 @@ function onMessage({ data }) {
       data.progress * DOWNLOAD_SHARE,
     );
   }
-  if (data.crash) return interrupt(data.reason, data.crash);
+  if (data.isEndless) return interrupt("endless");
+  if (data.crash) return interrupt("crash", data.crash);
   const { name, resolve, reject } = pending;
   if (name === "prepare") showState("");
   pending = null;
@@ -69,17 +82,19 @@ function start() {
   loaded = send("load", [downloads]).then(
     () => showState(""),
     (error) => {
-      showState(`Python did not load: ${clipped(error.message, 60)}`);
+      showState(`Python did not load: ${clipped(error.detail ?? error.message, 60)}`);
       document.body.dataset.python = "failed";
       reloadIfOutdated(); // a new build removes the files of the old one
-      throw new Error(`Python did not load (${error.message}). Check the connection and try again.`);
+      throw new Error(
+        `Python did not load (${error.detail ?? error.message}). Check the connection and try again.`,
+      );
     },
   );
   loaded.catch(() => {}); // the next call reports it
 }
 
 // End the running call and its worker.
-function interrupt(reason, message = "") {
+function interrupt(reason, detail) {
   if (!pending) return;
   const { name, reject } = pending;
   // A worker can still report an error while it is being ended. That must not be taken for the next one's.
@@ -89,7 +104,7 @@ function interrupt(reason, message = "") {
   worker = null;
   pending = null;
   at("slow-run").hidden = true;
-  reject(new Interrupted(reason, message));
+  reject(new Interrupted(reason, detail));
   if (name !== "load") start();
 }
 
@@ -122,14 +137,14 @@ export function startPython(files) {
   }
   start();
   at("stop-run").addEventListener("click", () => {
-    if (pending?.name === "play") interrupt("stopped", "you have stopped it");
+    if (pending?.name === "play") interrupt("stopped");
   });
-  // Seconds are counted and not read from a clock, so that a sleeping laptop does not look like a stuck call.
+  // Seconds are counted and not read from a clock, so that a call outlasts a laptop's sleep.
   setInterval(() => {
     if (!pending || pending.name === "load") return;
     pending.seconds++;
     silentSeconds++;
     at("slow-run").hidden = pending.name !== "play" || pending.seconds < SLOW_SECONDS;
-    if (silentSeconds > STUCK_SECONDS) interrupt("stuck", "a call never returns");
+    if (silentSeconds > SILENT_SECONDS) interrupt("silent");
   }, 1000);
 }

@@ -4,7 +4,7 @@ import { box } from "./challenge-panel.js";
 import { editorLoader } from "./editor-loader.js";
 import { captionOf } from "./programs-film.js";
 import { notePlace } from "./progress.js";
-import { Interrupted, isPythonReady } from "./python.js";
+import { isPythonReady } from "./python.js";
 import { recall, remember } from "./storage.js";
 import { button } from "./widgets.js";
 
@@ -24,7 +24,7 @@ const TITLES = {
   broken: ["harm", "This schedule breaks it."],
   error: ["harm", "It stops with an error."],
   invalid: ["miss", "It cannot be run."],
-  unfinished: ["miss", "The search could not finish."],
+  unfinished: ["miss", "No verdict."],
 };
 
 // Each entry has the word of the chapters from which on it is shown.
@@ -82,6 +82,11 @@ const loadEditor = editorLoader(root, {
   },
 });
 
+// After a click, the keys may be a clicker's, which must not type into the program.
+function focusEditor() {
+  if (isTabbing) root.querySelector(".cm-content")?.focus();
+}
+
 function reference(unknown) {
   const entries = CALLS.filter(([word]) => !unknown.includes(word)).flatMap(([, code, text]) => [
     make("dt", "", code),
@@ -138,7 +143,7 @@ export class Repair {
 
   openEditor() {
     editor.open(this.#source);
-    root.querySelector(".cm-content").focus();
+    focusEditor();
   }
 
   end() {
@@ -150,16 +155,19 @@ export class Repair {
 
   forward = () => false;
 
-  present() {
-    if (!this.#isWatching || this.#film.position === this.#film.lastPosition) return false;
-    this.#film.show(this.#film.position + 1);
+  // Show the next frame of the failing run, or the previous one. Return false if there is none.
+  stepWithin = (direction) => {
+    const position = this.#film.position + direction;
+    if (!this.#isWatching || !this.#film.frames[position]) return false;
+    this.#film.show(position);
     return true;
-  }
+  };
+
+  present = () => this.stepWithin(1);
 
   backward() {
     if (!this.#isWatching) this.#onLeave();
-    else if (this.#film.position > 0) this.#film.show(this.#film.position - 1);
-    else this.#edit();
+    else if (!this.stepWithin(-1)) this.#edit();
     return true;
   }
 
@@ -188,11 +196,12 @@ export class Repair {
     this.#isOld = false;
     this.#verdict = null;
     this.#write();
-    const verdict = await this.#call("judge", this.#screen.task.challenge, source).catch((error) => {
-      const isStuck = error instanceof Interrupted && error.reason === "stuck";
-      const text = isStuck ? "It computes for ever, without an await." : error.message;
-      return { verdict: isStuck ? "invalid" : "unfinished", text, line: 0, run: null };
-    });
+    const verdict = await this.#call("judge", this.#screen.task.challenge, source).catch((error) => ({
+      verdict: "unfinished",
+      text: error.message,
+      line: 0,
+      run: null,
+    }));
     if (current !== this || source !== this.#judged) return;
     this.#verdict = verdict;
     editor?.mark(this.#isOld ? null : verdict.line);
@@ -220,7 +229,7 @@ export class Repair {
     this.#film.stop();
     this.#isWatching = false;
     this.#write();
-    root.querySelector(".cm-content")?.focus();
+    focusEditor();
   }
 
   #write() {

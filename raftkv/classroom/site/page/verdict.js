@@ -1,10 +1,8 @@
 // The result of an exercise's check, as the parts of its panel. Only the build's own texts are inserted as HTML.
-import { Interrupted } from "./python.js";
 import { button, markup } from "./widgets.js";
 
 const OLD = "You have changed the answer since this check began. Press Check for a new verdict.";
-const STUCK =
-  "A call did not return, so Python was restarted. Look for a loop that catches every exception, or for a function such as sum that is given an endless sequence.";
+const NO_VERDICT = "no_verdict"; // the property of a check that raftkv itself could not finish
 
 export const article = (html) => markup("div", "prose", html);
 const folded = (title, content) => make("details", "", make("summary", "", title), content);
@@ -50,12 +48,26 @@ function wrongAnswer(exercise, { method, got }) {
   ];
 }
 
-function interruption({ reason, message }) {
-  const [title, text] =
-    reason === "stuck"
-      ? ["Wrong. This must hold: Every call returns without blocking.", STUCK]
-      : ["The check could not finish.", `Python failed and was restarted: ${message}`];
-  return [make("h2", "", `\u2717 ${title}`), make("pre", "", text)];
+const endless = ({ message }) => [
+  make("h2", "", "\u2717 Wrong. This must hold: Every call returns without blocking."),
+  make("pre", "", message),
+];
+
+function noVerdict({ number }, { verdict, error }) {
+  const command = make("code", "", `raftkv learn check ${number}`);
+  return [
+    make("h2", "", "No verdict: this page could not check your answer."),
+    make("pre", "", error?.message ?? verdict.report.replace(/.*\n/, "")),
+    make("p", "", "You can also download your answer, and check it with ", command, "."),
+  ];
+}
+
+// Return the result of a check that has ended: "right", "wrong" or "no-verdict". "Wrong" needs something that the
+// answer has done.
+export function resultOf({ verdict, error }) {
+  if (error) return error.reason === "endless" ? "wrong" : "no-verdict";
+  if (verdict.property === NO_VERDICT) return "no-verdict";
+  return verdict.right ? "right" : "wrong";
 }
 
 // Return the panel's class, and then its parts. `check` has a `verdict` or an `error` once it has ended, and
@@ -67,10 +79,11 @@ export function panelOf(exercise, check, actions) {
     return ["busy", make("p", "actions", "Checking\u2026", button("Stop", actions.stop))];
   }
   if (error?.reason === "stopped") return ["", "The check was stopped."];
-  if (error && !(error instanceof Interrupted)) return ["", error.message];
-  if (verdict?.right) return isOld ? ["old", OLD] : ["right", ...right(exercise, verdict, actions.next)];
+  const result = resultOf(check);
+  if (result === "right") return isOld ? ["old", OLD] : [result, ...right(exercise, verdict, actions.next)];
   let parts;
-  if (error) parts = interruption(error);
+  if (result === "no-verdict") parts = noVerdict(exercise, check);
+  else if (error) parts = endless(error);
   else parts = exercise.trace ? wrongAnswer(exercise, verdict) : wrong(exercise, check, actions);
-  return isOld ? ["old", make("p", "", OLD), ...parts] : ["wrong", ...parts]; // it stays in view during the repair
+  return isOld ? ["old", make("p", "", OLD), ...parts] : [result, ...parts]; // it stays in view during the repair
 }

@@ -62,7 +62,8 @@ async function twistsIn(file) {
   return JSON.parse(TWISTS.exec(await file.text())?.[1] ?? "{}");
 }
 
-// Replace answers with those in the files, after asking if that would overwrite other work.
+// Replace answers with those in the files, after asking if that would overwrite other work. Resolves to
+// the exercises that the files answer, if they were loaded.
 export async function upload(exercises, files) {
   const size = files.reduce((sum, file) => sum + file.size, 0);
   if (size > MAX_UPLOAD_BYTES) return notify("These files have more than 5 MB, so they are not answers.");
@@ -91,9 +92,12 @@ export async function upload(exercises, files) {
   );
   notify(
     [
-      found.length ? `Loaded ${names(found)}.` : "Nothing was loaded.",
+      found.length
+        ? `Loaded ${names(found)}. Each is checked again, unless it has passed here.`
+        : "Nothing was loaded.",
       ...absent.map((number) => `Exercise ${number} is not on this site.`),
       ...problems.slice(0, MAX_PROBLEMS),
     ].join(" "),
   );
+  return found;
 }

@@ -95,6 +95,6 @@ onmessage = async ({ data: { name, values } }) => {
     }
   } catch (error) {
     // The guard against endless loops exits Python if an answer keeps catching its exception.
-    postMessage({ crash: String(error.message ?? error), reason: error.status === 1 ? "stuck" : "crash" });
+    postMessage({ crash: String(error.message ?? error), isEndless: error.status === 1 });
   }
 };

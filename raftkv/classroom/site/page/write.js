@@ -4,7 +4,7 @@ import { python, stopChecks } from "./python.js";
 import { createQueue } from "./queue.js";
 import { onSaved } from "./storage.js";
 import { createTrace } from "./trace.js";
-import { article, panelOf } from "./verdict.js";
+import { article, panelOf, resultOf } from "./verdict.js";
 import { chapterLinks, notify } from "./widgets.js";
 import { download, isSaved, isStarted, save, upload, workOn } from "./work.js";
 
@@ -132,7 +132,8 @@ export function writeView({ chapters, exercises }) {
       check.error = error;
     }
     check.isOld = !isSaved(checked, check);
-    if (check.verdict && !check.isOld) save(checked, { passed: check.verdict.right });
+    const result = resultOf(check);
+    if (result !== "no-verdict" && !check.isOld) save(checked, { passed: result === "right" });
     paint();
     if (checks.get(exercise) === check && !check.isOld) showResult();
   }
@@ -140,18 +141,33 @@ export function writeView({ chapters, exercises }) {
   // On a phone, the result is below the screen.
   const showResult = () => at("result").scrollIntoView({ block: "nearest" });
 
-  function startCheck() {
-    const checked = exercise;
+  // Return a check of an exercise's saved answer. Its `ended` resolves when it has a result.
+  function checkOf(checked) {
     const { source, twist } = workOn(checked);
     const last = checks.get(checked);
-    if (!isWaiting(last) || !isSaved(checked, last)) {
-      const check = { source, twist, isOld: false };
-      checks.set(checked, check);
-      inTurn(() => judge(checked, check));
-    }
+    if (isWaiting(last) && isSaved(checked, last)) return last;
+    const check = { source, twist, isOld: false };
+    checks.set(checked, check);
+    check.ended = inTurn(() => judge(checked, check));
+    return check;
+  }
+
+  function startCheck() {
+    checkOf(exercise);
     showsSolution = false;
     paint();
     showResult();
+  }
+
+  // A file does not say whether it has passed. Check one at a time, so that the student's own check comes next.
+  async function checkUploaded(loaded = []) {
+    for (const one of loaded) {
+      if (workOn(one).passed || !isStarted(one)) continue;
+      const check = checkOf(one);
+      paint();
+      await check.ended;
+      if (check.error?.reason === "stopped") return;
+    }
   }
 
   // ---------------------------------------------------------------- input
@@ -235,7 +251,7 @@ export function writeView({ chapters, exercises }) {
   at("files").addEventListener("change", () => {
     const files = [...at("files").files];
     at("files").value = "";
-    upload(exercises, files);
+    upload(exercises, files).then(checkUploaded);
   });
   onSaved(paint);
   return { open };
