@@ -287,5 +287,5 @@ def test_the_playground_makes_each_move_once_and_in_order(reader):
     reader.act(write, write, write, heal, back, reader.leave_and_go_back)
     reader.reload()
     for tab in reader.tabs:
-        expect(tab.locator("#notice")).to_be_hidden()
+        expect(tab.locator("#notice:visible", has_not_text="Saved runs")).to_have_count(0)
         assert shared_script(tab) == scripts[tab]

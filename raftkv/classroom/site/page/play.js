@@ -1,21 +1,24 @@
 // The playground's controls. The run is its script: every action adds a move to it, and Python runs that.
-// All actions wait in one queue, and each is computed at its turn. The run is saved work; see runs.js.
+// All actions wait in one queue, and each is computed at its turn. The run is kept; see runs.js.
 import { Film, isSameMessage } from "./film.js";
 import { linkTo, scriptIn } from "./link.js";
 import { addMove, contactOf, linkMove, memberMoves, messageMoves } from "./moves.js";
 import { python } from "./python.js";
 import { createQueue } from "./queue.js";
-import { copyOfLastRun, newRunId, saveRun, savedRun } from "./runs.js";
+import { keepRun, newRunId, runWithId, savedRuns } from "./runs.js";
 import { onSaved } from "./storage.js";
 import { button, notify, showMenu } from "./widgets.js";
 import { isSaved, isStarted, workOn } from "./work.js";
 
 const MAX_MEMBERS = 9;
 const OWN_CODE = "own"; // in a link, in place of the core, when the run was on the sender's code
+const TIME_PASSES = /^(tick |deliver$|stabilize$)/; // the moves that do not tell one run from another
 const OLD_CODE = "old"; // in the list of cores, while the run is on an answer that has been edited since
 
 export function playView({ cores, exercises, invariants, scenarios }) {
   let runId;
+  let isOwn = false; // whether the reader has made a move in this run
+  let isVisit = false; // whether it is a link or a scenario that the reader has only looked at
   let script = [];
   let core = "raftkv"; // as in calls.py: the name of a core, or an answer
   let parts = []; // the core's features
@@ -86,10 +89,10 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   }
 
   // Save the run if it has changed. While time passes, only a move of the reader's or leaving the page calls this.
-  const saveIfNew = onlyIfNew(saveRun);
+  const saveIfNew = onlyIfNew(keepRun);
   function save() {
     if (!film.frame) return;
-    const run = { id: runId, core, script, position: film.position, isRunning };
+    const run = { id: runId, core, script, position: film.position, isRunning, isOwn, isVisit };
     saveIfNew(JSON.stringify(run), run);
   }
 
@@ -102,15 +105,23 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     if (location.hash === address) history.replaceState({ runId }, "", (address = wanted));
   }
 
-  // Make the move that `moveOf` returns at its turn, if any. It replaces whatever came after that moment.
+  // Make the move that `moveOf` returns at its turn, if any. If steps came after that moment, their run is saved too.
   function act(moveOf) {
     enqueue(async () => {
       if (!film.frame || film.frame.stopped) return notify("That move was not made: no cluster is running.");
       const move = moveOf();
       if (!move) return notify("That move was not made: after the earlier ones, it is no longer possible.");
       const before = soFar();
-      await load([...before, move], core, { restart: film.position < film.lastPosition });
+      const laterSteps = script.length - before.length;
+      if (at("notice").dataset.kind === "playground branch") notify("");
+      [isOwn, isVisit] = [true, false];
+      if (laterSteps > 0) save();
+      await load([...before, move], core, { restart: laterSteps > 0 });
       jump(before.length);
+      if (laterSteps > 0) {
+        const text = `The run now goes on from step ${before.length - 1}. Its later steps are under Saved runs.`;
+        notify(text, "playground branch");
+      }
       await writeAddress();
     });
   }
@@ -153,9 +164,10 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   }
 
   // Run a script from its start, and show it at `position`. Without an `id`, it is a new run.
-  async function replay(moves, chosen, position = Infinity, id = newRunId()) {
+  async function replay(moves, chosen, { position = Infinity, id = newRunId(), ...origin } = {}) {
     await load(moves, chosen, { restart: true });
     runId = id;
+    ({ isOwn = false, isVisit = false } = origin);
     jump(position);
   }
 
@@ -167,8 +179,18 @@ export function playView({ cores, exercises, invariants, scenarios }) {
 
   async function restore(run) {
     const isOffered = Object.hasOwn(exerciseOf(run.core.number)?.tasks ?? {}, run.core.twist);
-    await replay(run.script, isOffered ? run.core : knownCore(run.core), run.position, run.id);
+    await replay(run.script, isOffered ? run.core : knownCore(run.core), run);
     isRunning = run.isRunning;
+  }
+
+  // Another entry of the history may name the saved run's id, and mean an earlier state of it.
+  const restoreCopy = (run) => restore({ ...run, id: newRunId() });
+
+  async function returnTo(run) {
+    await begin(async () => {
+      await restoreCopy({ ...run, isRunning: false });
+      await writeAddress(true);
+    });
   }
 
   async function newRun() {
@@ -176,11 +198,11 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     setRunning(isRunning);
   }
 
-  // Repeat the run so far on another core.
+  // Repeat the run so far on another core. If it is saved, it stays so on the earlier core.
   async function replayOn(coreName) {
     if (!film.frame) return replayRandom(coreName);
     isRunning = false;
-    await replay(script, coreNamed(coreName), film.position, runId);
+    await replay(script, coreNamed(coreName), { position: film.position, id: runId, isOwn });
     await writeAddress();
   }
 
@@ -245,6 +267,37 @@ export function playView({ cores, exercises, invariants, scenarios }) {
       }),
     );
     at("invariants-dialog").showModal();
+  }
+
+  function runItem(run) {
+    const { number } = run.core;
+    const title = number === undefined ? cores[knownCore(run.core)].title : `my code, exercise ${number}`;
+    const moves = run.script.slice(1).filter((move) => !TIME_PASSES.test(move));
+    const time =
+      run.time && new Date(run.time).toLocaleString([], { dateStyle: "medium", timeStyle: "short" });
+    const choose = () => {
+      at("runs-dialog").close();
+      returnTo(run);
+    };
+    const item = button(make("strong", "", `Up to step ${run.script.length - 1}; core: ${title}`), choose);
+    item.append(
+      make(
+        "code",
+        "",
+        [...(moves.length > 3 ? ["\u2026"] : []), ...moves.slice(-3)]
+          .map((move) => clipped(move, 40))
+          .join(", "),
+      ),
+      make("span", "small", time ?? ""),
+    );
+    return make("li", "", item);
+  }
+
+  function listRuns() {
+    const items = savedRuns().map(runItem);
+    at("no-runs").hidden = items.length > 0;
+    at("run-list").replaceChildren(...items);
+    if (isOpen) at("runs-dialog").showModal();
   }
 
   const writeCores = onlyIfNew((own, isOld) => {
@@ -361,6 +414,10 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     },
     share: () => whenPaused(share),
     "new-run": newRun,
+    "list-runs"() {
+      setRunning(false);
+      enqueue(save).then(listRuns);
+    },
     "list-invariants": listInvariants,
     heal: () => act(() => "heal"),
     read: () => act(() => parts.includes("read_index") && `read ${contactOf(film.members).name}`),
@@ -391,7 +448,7 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   // `step` is the step of the scenario's own page, if that showed every message.
   async function openScenario({ script: moves, core: coreName, ends }, chapter, step) {
     const movesSoFar = ends[Number(chapter) - 1] ?? 1;
-    await replay(moves, knownCore(coreName), movesSoFar - 1);
+    await replay(moves, knownCore(coreName), { position: movesSoFar - 1, isVisit: true });
     if (!step || film.frame.step <= Number(step)) return;
     jump(film.frames.findLastIndex((frame) => frame.step <= Number(step)));
     if (film.frame.step < Number(step)) {
@@ -400,7 +457,7 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   }
 
   async function openLink(coreName, packedScript, member) {
-    await replay(await scriptIn(packedScript ?? ""), knownCore(coreName));
+    await replay(await scriptIn(packedScript ?? ""), knownCore(coreName), { isVisit: true });
     if (coreName === OWN_CODE) {
       notify(
         "This run was made on its sender's own code, which a link does not hold. Here the same steps run on raftkv's core, so the outcome may differ.",
@@ -413,10 +470,12 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     if (anchor) isRunning = true;
   }
 
-  // Go on with a saved run, or else with the last one. An answer that it runs on may have changed since.
-  async function resume(saved, exercise, wasRunning) {
-    const run = saved ?? (film.frame ? null : copyOfLastRun());
-    if (run && run.id !== runId) await restore(run);
+  // Go on with the run of this entry of the history, or else with the reader's last one. An answer that it runs on
+  // may have changed since.
+  async function resume(kept, exercise, wasRunning) {
+    const [last] = savedRuns();
+    if (kept && kept.id !== runId) await restore(kept);
+    else if (!kept && last && (!film.frame || (isVisit && !exercise))) await restoreCopy(last);
     else isRunning = wasRunning;
     const wanted = exercise ?? exerciseOf(core.number);
     if (wanted && (wanted.number !== core.number || !isSaved(wanted, core))) await replayOn(wanted.number);
@@ -427,15 +486,15 @@ export function playView({ cores, exercises, invariants, scenarios }) {
   // member to select. An address that was open before has its own run by now.
   async function open(kind, name, detail, last) {
     const opening = ++openings;
-    const saved = savedRun(history.state?.runId);
+    const kept = runWithId(history.state?.runId);
     isOpen = true;
     address = location.hash;
     askedFor = kind === "code" ? exerciseOf(name) : undefined;
     paint();
     const wasRunning = isRunning;
-    let task = () => resume(saved, saved ? undefined : askedFor, wasRunning);
-    if (!saved && kind === "run") task = () => openLink(name, detail, last);
-    if (!saved && kind === "scenario" && Object.hasOwn(scenarios, name)) {
+    let task = () => resume(kept, kept ? undefined : askedFor, wasRunning);
+    if (!kept && kind === "run") task = () => openLink(name, detail, last);
+    if (!kept && kind === "scenario" && Object.hasOwn(scenarios, name)) {
       task = () => openScenario(scenarios[name], detail, last);
     }
     const hasBegun = await begin(task);

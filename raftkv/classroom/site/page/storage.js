@@ -38,6 +38,11 @@ export function remember(name, value) {
   announce(false);
 }
 
+// What only this tab needs after a reload. It is not the reader's work, so no warning is about it.
+const tabKeyOf = (name) => `tab ${keyOf(name)}`;
+export const recallInTab = (name) => read("sessionStorage", tabKeyOf(name));
+export const rememberInTab = (name, value) => write("sessionStorage", tabKeyOf(name), value);
+
 // Return the names of the values that closing the tab would lose.
 export function namesAtRisk() {
   const keys = new Set([...inPageOnly.keys(), ...attempt(() => Object.keys(sessionStorage), [])]);
