@@ -35,21 +35,25 @@ window.addEventListener("pointerdown", () => (isTabbing = false), { capture: tru
 
 // Return whether a key press is meant for the page. It is, wherever a click or a script has left the focus, except in
 // a text field, an open list or a dialog. Only a control that the reader has reached with Tab keeps its usual keys.
-function isShortcut({ key, target, altKey, ctrlKey, metaKey }) {
-  if (altKey || ctrlKey || metaKey) return false;
-  if (target.closest(FIELDS) || document.querySelector("dialog[open]")) return false;
+// With `overDialogs`, that holds for a dialog too.
+function isShortcut({ key, target, altKey, ctrlKey, metaKey }, { overDialogs = false } = {}) {
+  if (altKey || ctrlKey || metaKey || target.closest(FIELDS)) return false;
+  if (document.querySelector("dialog[open]")) return overDialogs && !isTabbing;
+  if (key === "Enter") return !isTabbing;
   return !isTabbing || !target.matches(key === " " ? `select, ${SPACE_TAKERS}` : "select");
 }
 
-// Listen to the page's keys. `actionOf` returns what a key press does, if anything.
-function onShortcut(actionOf) {
-  document.addEventListener("keydown", (event) => {
-    const action = isShortcut(event) && actionOf(event);
+// Listen to the page's keys. `actionOf` returns what a key press does, if anything. No control gets such a key.
+function onShortcut(actionOf, options) {
+  const onKey = (event) => {
+    const action = isShortcut(event, options) && actionOf(event);
     if (!action) return;
     isTabbing = false;
     event.preventDefault();
+    event.stopPropagation();
     action();
-  });
+  };
+  document.addEventListener("keydown", onKey, { capture: true });
 }
 
 // Return a function that calls `write` only if its `key` has changed. A live run is repainted ten times a second.

@@ -19,6 +19,7 @@ from tests.page.course import (
     click,
     make_move,
     misplaced_servers,
+    press_enter,
     visit,
 )
 from tests.page.firefox import firefox
@@ -80,13 +81,13 @@ def test_next_leads_through_every_screen_and_each_picture_is_whole_and_uses_know
                 continue
             if screen.choices:
                 expect(page.locator("#learn-next")).to_be_disabled()
-                page.locator(".question button").first.press("Enter")
+                press_enter(page.locator(".question button").first)
             if screen.programs:  # test_programs.py checks their pictures
                 expect(page.locator("#programs")).to_be_visible()
                 assert page.evaluate("lesson.scrollHeight - lesson.clientHeight") <= 0, screen.place
                 page.locator("#dots [aria-current] ~ a:not(.optional)").first.click()
                 continue
-            page.locator("#learn-cluster [data-member=n1]").press("Enter")
+            press_enter(page.locator("#learn-cluster [data-member=n1]"))
             shown = page.evaluate(WORDS_IN_THE_PICTURE)
             page.keyboard.press("Escape")
             while re.search("happens|step", page.inner_text("#learn-next")):
@@ -129,13 +130,13 @@ def test_challenge_has_hints_and_undo_and_can_be_played_by_keyboard(page):
         expect(page.locator("#lesson .hint")).to_have_count(count)
     candidates = page.locator("#learn-cluster .is-candidate")
     for count, server in enumerate(("n3", "n2"), 1):
-        page.locator(f"#learn-cluster [data-member={server}]").press("Enter")
-        page.get_by_role("button", name="Time out").press("Enter")
+        press_enter(page.locator(f"#learn-cluster [data-member={server}]"))
+        press_enter(page.get_by_role("button", name="Time out"))
         expect(candidates).to_have_count(count, timeout=START_MILLISECONDS)
-    page.locator("#learn-cluster .members .packet").first.press("Enter")
+    press_enter(page.locator("#learn-cluster .members .packet").first)
     expect(page.locator("#menu")).to_contain_text("Vote for me in term 2.")
     page.keyboard.press("Escape")
-    page.get_by_role("button", name="Undo").press("Enter")
+    press_enter(page.get_by_role("button", name="Undo"))
     expect(candidates).to_have_count(1)
     expect(page.get_by_role("button", name="Undo")).to_be_focused()
     found = Axe().run(page, options={"resultTypes": ["violations"]})
@@ -301,7 +302,7 @@ def test_crashed_server_shows_only_its_disk(page):
     visit(page, "learn/crashes/1")
     for _ in range(2):
         page.keyboard.press("PageDown")
-    page.locator("#learn-cluster [data-member=n1]").press("Enter")
+    press_enter(page.locator("#learn-cluster [data-member=n1]"))
     expect(page.locator("#menu-facts dt")).to_have_text(["state", "log", "term", "voted for"])
     page.keyboard.press("Escape")
     expect(page.locator("#learn-cluster [data-log=n1] line.commit")).to_have_count(0)

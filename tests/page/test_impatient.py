@@ -82,7 +82,8 @@ def test_the_front_page_and_a_question_follow_another_tab(open_without_python):
     front, question, other = map(open_without_python, ("", "learn/copies/2", "learn/copies/2"))
     click(other, "It is lost with n1")
     expect(question.locator("#lesson .reply")).to_contain_text("Not quite.")
-    other.locator("#dots a").last.click()
+    for dot in other.locator("#dots a").evaluate_all("(dots) => dots.map((dot) => dot.hash)"):
+        visit(other, dot)
     expect(front.locator("#path .done")).to_have_count(1)
 
 
@@ -293,14 +294,14 @@ def test_a_failed_download_of_python_is_not_called_loading(browser, course_url):
         visit(page, "learn/etcd/4")
         click(page, "Edit the program")
         click(page, "Try to break it")
-        expect(page.locator("#repair-verdict strong")).to_have_text("The search could not finish.")
+        expect(page.locator("#repair-verdict strong")).to_have_text("No verdict.")
 
 
 @pytest.mark.long
-def test_python_starts_again_after_an_answer_that_sleeps(page):
+def test_an_answer_that_sleeps_is_wrong_at_its_line(page):
     visit(page, "write/6")
     for _ in range(3):
-        assert "Wrong" in verdict_on(page, "import time\ntime.sleep(1000)")
+        assert "Look at ex06_commit.py:2" in verdict_on(page, "import time\ntime.sleep(1000)")
         assert "Right" in verdict_on(page, lessons()[6].answer)
 
 
@@ -461,8 +462,6 @@ def test_an_exercise_is_checked_in_firefox(course_url, tmp_path):
         browser.click("//button[@id='check']")
         browser.find("//div[@id='result' and @class='wrong']")
         browser.send("WebDriver:ElementSendKeys", id=browser.find("//input[@id='files']"), text=str(upload))
-        browser.find("//div[@id='result' and @class='old']")
-        browser.click("//button[@id='check']")
         browser.find("//div[@id='result' and @class='right']")
         browser.send("WebDriver:ElementSendKeys", id=editor, text="#")
         browser.find("//div[@id='result' and @class='old']")

@@ -24,14 +24,18 @@ def stages(page, screen):
     """Take a screen as a reader does. At each stage, yield its name and the parts that must be in view."""
     picture = [] if screen.programs else ["#learn-cluster .member .body", "#learn-cluster .slot"]
     if screen.task:
+        undo = ["#learn-moves button"]
         whole = "#programs :is(.listing, .program, .store)" if screen.programs else "#learn-cluster .stage"
         yield "start", ["#screen-title", "#lesson .goal", "#learn-moves button", "#unfold", whole]
         while not page.locator("#lesson .won").count():
             page.keyboard.press("PageDown")
-        yield "won", ["#lesson .won strong", "#learn-caption", *(picture or ["#lesson .actions button"])]
+        yield (
+            "won",
+            ["#lesson .won strong", "#learn-caption", *(picture or ["#lesson .actions button", *undo])],
+        )
         while page.inner_text("#learn-next") != "Next →":
             page.keyboard.press("PageDown")
-        yield "repeated", ["#lesson .saved strong", "#learn-caption", *picture]
+        yield "repeated", ["#lesson .saved strong", "#learn-caption", *(picture or undo)]
         return
     question = [".question p", ".question button"] if screen.choices else []
     asks_about_logs = picture and question and "commit index" not in unknown_words(CHAPTERS, screen)

@@ -93,6 +93,7 @@ export class Challenge {
 
   backward() {
     if (this.#shown.turningPoint) this.#jumpToEnd();
+    else if (this.#showsSolution && this.#turn > 1) this.#takeBackShownMove();
     else if (this.#showsSolution) this.#showOwn();
     else return false;
     return true;
@@ -259,6 +260,13 @@ export class Challenge {
     this.#write();
     const hasPlayed = await this.#film.playTo(ends[this.#turn]);
     if (hasPlayed && this.#turn === ends.length - 1) this.#enter("won");
+  }
+
+  #takeBackShownMove() {
+    this.#generation++; // the timer must not show it again
+    this.#turn--;
+    this.#film.show(this.#task.solution.ends[this.#turn]);
+    this.#enter("showing");
   }
 
   async #showSolution() {

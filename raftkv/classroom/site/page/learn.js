@@ -7,12 +7,13 @@
 //   next        the Next button: its `label`, and perhaps `isPrimary` and `isDisabled`
 //   forward()   what that button does; false leaves the screen. backward() is the same for Back
 //   present()   optional: what a key does in place of forward(). A presenter has no mouse, so it never waits for one
+//   stepWithin(direction)   optional: what Space and Enter do on a screen that they must not leave
 //   onSaved(isFromAnotherTab)   optional: paints what has changed in the saved work
 import { Challenge } from "./challenge.js";
 import { addCopyButtons, colourPython } from "./code.js";
 import { addressOf, fetchScripts, reloadIfOutdated } from "./course.js";
 import { Film } from "./film.js";
-import { noteDone, notePlace, progress } from "./progress.js";
+import { notePlace, noteShown, progress, shownPlaces } from "./progress.js";
 import { Steps, firstChoice, forgetAnswer, wasRevealed } from "./steps.js";
 import { onSaved } from "./storage.js";
 import { button, link, markup, notify, showMenu } from "./widgets.js";
@@ -38,6 +39,9 @@ class Loading extends Page {
 }
 
 const ACTIVITIES = { steps: Steps, challenge: Challenge, page: Page }; // by a screen's kind
+
+// The keys that clickers send.
+const DIRECTIONS = { ArrowRight: 1, PageDown: 1, " ": 1, Enter: 1, ArrowLeft: -1, PageUp: -1 };
 
 const hasPrograms = (screen) => screen.kind === "programs";
 
@@ -109,6 +113,15 @@ export function learnView(course) {
   const lastPosition = ({ screens }) => screens.length + (isEnd(screens.at(-1)) ? 0 : 1);
   const isLast = () => number === lastPosition(chapter);
 
+  const requiredScreens = () => chapter.screens.filter((screen) => !screen.isOptional);
+  const isDone = () => progress().done.includes(chapter.name);
+
+  // Return the screens that the reader needs to finish the chapter.
+  function missingScreens() {
+    const shown = shownPlaces();
+    return isDone() ? [] : requiredScreens().filter((screen) => !shown.includes(screen.id));
+  }
+
   const linkTo = (screen) => link(`#learn/${screen.id}`, screen.title);
 
   // Return the position of the main path's next screen (1) or its previous one (-1).
@@ -151,6 +164,7 @@ export function learnView(course) {
     const allRules = recap().map((rule) => markup("span", "", rule));
     const own = exercises.filter((exercise) => chapter.exercises.includes(exercise.number));
     return [
+      ...section("Still to see in this chapter", missingScreens().map(linkTo)),
       ...score(),
       ...rules,
       make(
@@ -221,7 +235,7 @@ export function learnView(course) {
           className: isOptional ? "optional" : "",
           ariaLabel: `Screen ${position + 1}${isOptional ? ", optional" : ""}: ${title}`,
         });
-        dot.addEventListener("click", () => noteArrival(chapter, position + 1));
+        dot.addEventListener("click", () => notePlace(placeOf(chapter, position + 1)));
         if (position + 1 === number) dot.setAttribute("aria-current", "step");
         return dot;
       }),
@@ -230,15 +244,18 @@ export function learnView(course) {
 
   // The summary shows saved work: the result of the self-test, and whether the reader has finished the chapter.
   const savedResults = () =>
-    JSON.stringify([progress().done, chapter.screens.map((one) => one.isTest && firstChoice(one)?.text)]);
+    JSON.stringify([
+      isDone(),
+      missingScreens().length,
+      chapter.screens.map((one) => one.isTest && firstChoice(one)?.text),
+    ]);
   let paintedResults;
 
   function writeSummary() {
     paintedResults = savedResults();
-    const isDone = progress().done.includes(chapter.name);
     at("screen-text").replaceChildren(...summary());
     at("learn-caption").replaceChildren(
-      isDone ? "\u2713 You have finished this chapter." : "This is the end of the chapter.",
+      isDone() ? "\u2713 You have finished this chapter." : "This is the end of the chapter.",
     );
   }
 
@@ -254,26 +271,20 @@ export function learnView(course) {
 
   // ---------------------------------------------------------------- moving along the path
 
-  // The reader's own way to a screen moves the bookmark, as their work on it does, and can finish a chapter. A link
-  // that looks something up does neither.
-  function noteArrival(to, position) {
-    notePlace(placeOf(to, position));
-    if (position === lastPosition(to)) noteDone(to);
-  }
-
+  // The reader's own way to a screen moves the bookmark, as their work on it does. A link that looks something up
+  // does not.
   function go(to, position) {
-    noteArrival(to, position);
+    notePlace(placeOf(to, position));
     location.hash = address(to, position);
   }
 
-  // Going back finishes nothing, and does not take the bookmark into another chapter.
+  // Going back does not take the bookmark into another chapter.
   function goBack(to, position) {
     if (progress().place.startsWith(`${to.name}/`)) notePlace(placeOf(to, position));
     location.hash = address(to, position);
   }
 
   function leave() {
-    if (lastPosition(chapter) === 1) noteDone(chapter); // no other screen leads to its end
     if (!isLast()) go(chapter, onPath(1));
     else if (neighbour(1)) go(neighbour(1), 1);
     else location.hash = isSummary() ? "#write" : "";
@@ -380,6 +391,10 @@ export function learnView(course) {
     writeDots();
     activity = new Activity(screen, film, writeNext);
     activity.begin(arrivesBackwards || isSummary());
+    if (Activity !== Loading) {
+      const required = [...requiredScreens().map(({ id }) => id), placeOf(chapter, lastPosition(chapter))];
+      noteShown(placeOf(chapter, number), chapter, required);
+    }
     if (isSummary()) writeSummary();
     writeNext();
     arrivesBackwards = false;
@@ -401,11 +416,21 @@ export function learnView(course) {
     });
   }
   at("screen-text").addEventListener("click", () => at("unfold").setAttribute("aria-expanded", true));
-  onShortcut(({ key, shiftKey }) => {
-    const space = shiftKey ? back : present;
-    const keys = { ArrowLeft: back, PageUp: back, ArrowRight: present, PageDown: present, " ": space };
-    return activity && keys[key];
-  });
+  // A menu or a sheet that a click has opened gives way to the presentation.
+  onShortcut(
+    ({ key, shiftKey }) => {
+      const isPress = key === " " || key === "Enter";
+      const direction = isPress && shiftKey ? -1 : DIRECTIONS[key];
+      if (!activity || !direction) return null;
+      return () => {
+        for (const dialog of document.querySelectorAll("dialog[open]")) dialog.close();
+        if (isPress && activity.stepWithin) activity.stepWithin(direction);
+        else if (direction > 0) present();
+        else back();
+      };
+    },
+    { overDialogs: true },
+  );
   return {
     open,
     close() {

@@ -126,6 +126,10 @@ class Programs {
     return this.#inner.next;
   }
 
+  get stepWithin() {
+    return this.#inner.stepWithin;
+  }
+
   forward = () => this.#inner.forward();
   backward = () => this.#inner.backward();
   present = () => this.#inner.present();

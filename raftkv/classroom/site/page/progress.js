@@ -19,7 +19,17 @@ export function workOn(screen, version) {
 export const noteWork = (screen, version, work) =>
   remember(`screen ${screen.id}`, { ...work, version: JSON.stringify(version) });
 
-export function noteDone(chapter) {
+// Return the places of the screens that have been shown, in any tab.
+export function shownPlaces() {
+  const places = recall("shown");
+  return Array.isArray(places) ? places : [];
+}
+
+// Note that a screen is shown. Its chapter is done once all the `required` places have been.
+export function noteShown(place, chapter, required) {
+  const shown = new Set(shownPlaces()).add(place);
+  remember("shown", [...shown]);
   const known = progress();
-  remember("progress", { ...known, done: [...new Set([...known.done, chapter.name])] });
+  if (known.done.includes(chapter.name) || !required.every((one) => shown.has(one))) return;
+  remember("progress", { ...known, done: [...known.done, chapter.name] });
 }
