@@ -9,6 +9,7 @@ not know where a document comes from. A document is plain JSON::
       "facts": [["nodes", "3"], ...],              label and text, shown below the title
       "notes": ["..."],                            remarks, for example on what was left out
       "lanes": ["n1", "n2", ...],                  the members, one swimlane each
+      "added": [3],                                optional: lanes that are no members until their first step
       "labels": {"n2": "(a)"},                     optional: a further name for a member's log
       "begin": 0.0, "end": 24.0,                   seconds
       "entries": [[index, term, kind, text], ...]  each distinct log entry once
@@ -32,7 +33,9 @@ step
     ``durable``, ``first``, ``snapshot`` and ``last``. It may also have the election timer in ticks
     (``elapsed`` and ``timeout``, which is 0 if unknown), a leader's ``progress`` (name -> [matchIndex,
     nextIndex]), and the ``voters`` and ``learners`` of the member's configuration (names, separated by
-    spaces). ``withholdsLog`` is true while a live member sends no entries. ``add``? lists entries that are
+    spaces). ``withholdsLog`` is true while a live member sends no entries. The live page's table also
+    reads ``sees``, ``revision``, ``disk`` (bytes), ``core``, and the times ``begun`` and ``seen``.
+    ``add``? lists entries that are
     now in the log, each replacing any entry at its index. Entries below ``first`` and above ``last`` are
     removed. ``rule``? describes the Raft rule behind the step. Steps are in the order in which they happened.
 message
@@ -61,6 +64,7 @@ A page has at most ``MAX_PAGE_BYTES``. A larger document is thinned out, and a n
 from the frames that the members stream (``raftkv.server.api.debug``).
 """
 
+import os
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
@@ -117,6 +121,9 @@ def live_page() -> LivePageText:
     parts = {
         name: asset(__name__, name) for name in ("cluster.html", "drawing.html", "live.css", *LIVE_SCRIPTS)
     }
+    # The page is public, so it gets no path. A checkout has no `raftkv` on its PATH.
+    is_checkout = os.environ.get("RAFTKV_PROGRAM", "").endswith("cluster.sh")
+    parts["PROGRAM"] = "./cluster.sh" if is_checkout else "raftkv"
     parts |= {"RECORDED_STYLE": joined(STYLES), "RECORDED_SCRIPT": joined(SCRIPTS)}
     hashes = {"STYLE_HASH": csp_hash(joined(STYLES)), "SCRIPT_HASH": csp_hash(joined(SCRIPTS))}
     frame = to_json({"frame": substitute(_recorded(), hashes)})

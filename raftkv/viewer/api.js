@@ -7,6 +7,8 @@ const REQUEST_SECONDS = 15; // longer than a member's own timeout, whose error s
 // The member that served this page. It does so only at its root, so any path is the prefix of a proxy.
 const HOME_URL = location.origin + location.pathname.replace(/\/+$/, "");
 
+const PROGRAM = document.body.dataset.program; // the first word of a command
+
 const STATUS = { unauthorized: 401, forbidden: 403, timeout: 408, misdirected: 421, serverError: 500 };
 const PROXY_ADVICE =
   "The member refuses pages at this address. Start the cluster with " +

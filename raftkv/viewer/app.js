@@ -1,7 +1,8 @@
 // Draws a viewer document; raftkv/viewer/__init__.py describes the format.
 
-// Draw a run. The live page changes its document in place and then calls `refresh`. `onPaint` is called with
-// each step that is drawn, and `onPause` when the user stops following a live run. `actions` go to `clusterView`.
+// Draw a run. The live page changes its document in place and then calls `refresh`. `onPaint` is called with the
+// states and the number of each step that is drawn, and `onPause` when the user stops following a live run.
+// `actions` go to `clusterView`.
 function drawRun(trace, onPaint = () => {}, onPause = () => {}, actions = {}) {
   const { steps, failure, chapters } = trace;
   const replay = replayOf(trace);
@@ -28,7 +29,7 @@ function drawRun(trace, onPaint = () => {}, onPause = () => {}, actions = {}) {
   function writeTables(number, states) {
     writeLogs(states, number);
     writeClients(trace, diagram.clients(), steps[number].t);
-    onPaint(states, steps[number]);
+    onPaint(states, number);
   }
 
   function paintNow() {
@@ -80,6 +81,7 @@ function drawRun(trace, onPaint = () => {}, onPause = () => {}, actions = {}) {
     leave: cursor.leave,
     playBetween: playback.playBetween,
     statesAfter,
+    stepAt: replay.stepAt,
     shown: () => cursor.current,
   };
 }

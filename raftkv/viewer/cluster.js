@@ -28,12 +28,12 @@ function clusterView(root, trace, actions = {}) {
   };
 }
 
-// Like `clusterView`, but without the members whose state is "removed". The others are numbered again.
-function clusterViewWithoutRemoved(root, trace, actions) {
+// Like `clusterView`, but without the members that have been removed, or are not added yet. The others are numbered again.
+function clusterViewOfMembers(root, trace, actions) {
   const shown = { ...trace, lanes: [] };
   const paint = clusterView(root, shown, actions);
   return (states, t, flights, offence, span) => {
-    const kept = [...states.keys()].filter((lane) => states[lane].state !== "removed");
+    const kept = [...states.keys()].filter((lane) => isMember(states[lane]));
     const placeOf = (lane) => kept.indexOf(lane);
     const isKept = ({ from, to }) => kept.includes(from) && kept.includes(to);
     const renumbered = (link) => ({ ...link, from: placeOf(link.from), to: placeOf(link.to) });

@@ -8,8 +8,7 @@ const PROCESS_COMMANDS = {
   paused: ["resume", "kill", "restart"],
   down: ["restart"],
 };
-const NEEDS_TOKEN =
-  "Faults need this cluster's token. Run `raftkv up` again, and open the address that it prints, which ends in #token=...";
+const NEEDS_TOKEN = `Faults need this cluster's token. Run \`${PROGRAM} up\` again, and open the address that it prints, which ends in #token=...`;
 
 function showFaults(members, recording, returnToPresent) {
   const lastRequests = new Map(); // by member; each waits for the one before it, so that faults apply in order
@@ -29,7 +28,7 @@ function showFaults(members, recording, returnToPresent) {
     returnToPresent();
     actions++;
     at("member-commands").replaceChildren();
-    at("command").textContent = command && `$ raftkv ${command}`;
+    at("command").textContent = command && `$ ${PROGRAM} ${command}`;
     at("copy").hidden = !command;
     at("outcome").textContent = "";
   }
@@ -206,7 +205,7 @@ function showFaults(members, recording, returnToPresent) {
       const button = make("button", "", action);
       button.setAttribute("aria-label", `${action} ${name}`);
       button.addEventListener("click", () => {
-        at("command").textContent = `$ raftkv ${action} ${name}`;
+        at("command").textContent = `$ ${PROGRAM} ${action} ${name}`;
         for (const one of buttons) one.setAttribute("aria-pressed", one === button);
       });
       return button;

@@ -23,11 +23,11 @@
   let view;
   let faults;
   let store;
+  let watch;
   let drawing = 0;
   let isPaused = false;
   let isFrozen = false;
   let wasDropped = false; // whether the last pause has ended because its step was dropped
-  let rate = null;
   let hasFaults = null;
 
   const theme = () => getComputedStyle(document.body).color; // each theme has its own text colour
@@ -111,24 +111,26 @@
       `${lanes[won.lane]} has won an election.${shortcut}`;
   }
 
-  function onPaint(states, step) {
-    writeMemberTable(members, recording.trace.lanes, states, isPaused);
+  const revisionIn = (states) => Math.max(0, ...states.map((one) => one.revision ?? 0));
+
+  function onPaint(states, number) {
+    const { lanes, steps, end } = recording.trace;
+    const t = isPaused ? steps[number].t : end;
+    writeMemberTable(lanes, states, t);
+    writeRate(revisionIn(states), revisionIn(view.statesAfter(view.stepAt(t - 1, number))));
     writeFaultHint();
-    if (!isPaused) writeElection(states);
-    if (!isPaused) return store.showRevisions(null);
-    at("note").textContent = `Showing the past: ${durationText(now() - step.t)} ago`;
-    store.showRevisions(new Map(recording.trace.lanes.map((name, lane) => [name, states[lane].revision])));
+    if (!isPaused) return writeElection(states);
+    at("note").textContent = `Showing the past: ${durationText(now() - t)} ago`;
+    members.showPast(memberNames(lanes, states));
+    store.showPast(new Map(lanes.map((name, lane) => [name, states[lane]])));
+    watch.showUpTo(revisionIn(states));
   }
 
-  // Show writes per second, computed from the revisions that members report.
-  function writeRate() {
-    const revision = Math.max(0, ...members.names().map((name) => members.about(name)?.revision ?? 0));
-    const t = now();
-    if (rate?.revision) {
-      at("rate").textContent =
-        `revision ${revision}, ${Math.round((revision - rate.revision) / (t - rate.t))} writes/s`;
-    }
-    rate = { revision, t };
+  // Show the revision, and how much it has grown since the one of a second before.
+  function writeRate(revision, earlier) {
+    at("rate").textContent = revision
+      ? `revision ${revision}, ${revision - (earlier || revision)} writes/s`
+      : "";
   }
 
   // ---------------------------------------------------------------- pausing, recording and saving
@@ -141,6 +143,9 @@
     at("live").setAttribute("aria-pressed", isLive);
     if (!isLive) return;
     at("note").textContent = "";
+    members.showPast(null);
+    store.showPast(null);
+    watch.showUpTo(Infinity);
     view.follow();
   }
 
@@ -199,7 +204,7 @@
   }
 
   showRequests(members, recording, replayRequest, returnToPresent);
-  showWatch(members, recording, returnToPresent);
+  watch = showWatch(members, recording, returnToPresent);
   store = showKeys(members);
   faults = showFaults(members, recording, returnToPresent);
   view = drawRun(recording.trace, onPaint, () => setLive(false), {
@@ -212,5 +217,4 @@
   history.replaceState(null, "");
   setLive(true);
   setInterval(() => queueUpdate(() => {}), 1000); // keeps "last seen" up to date
-  setInterval(writeRate, 1000);
 })();

@@ -16,10 +16,22 @@ function logSpan(states, offence) {
   return { end, focus: offence?.index ?? states[offence?.lane]?.last ?? end };
 }
 
-// Return the shortest text that identifies an entry: "put k v" becomes "k=v".
+// Return the shortest text that identifies an entry: "put k v" becomes "k=v". A key may be in quotes.
 function entryLabel(entry) {
   const [, , kind, text] = entry;
-  return kind === "command" ? text.replace(/^put (\S+) /, "$1=") : kind.replace("configuration", "config");
+  return kind === "command"
+    ? text.replace(/^put ("(?:[^"\\]|\\.)*"|\S+) /, "$1=")
+    : kind.replace("configuration", "config");
+}
+
+const ruler = document.createElement("canvas").getContext("2d");
+
+// Return as much of a label as fits into `width` at this font size.
+function fitted(label, size, width) {
+  ruler.font = `${size}px system-ui, sans-serif`;
+  let length = Math.floor(width / size / 0.58);
+  while (length > 1 && ruler.measureText(clipped(label, length)).width > width - 4) length--;
+  return clipped(label, length);
 }
 
 function drawEntry(trace, state, index, x, y, width, height) {
@@ -46,7 +58,7 @@ function drawEntry(trace, state, index, x, y, width, height) {
   const frame = box(
     `${isInternal(entry) ? "plain" : termClass(term)}${index <= state.commit ? " committed" : ""}`,
   );
-  const label = clipped(entryLabel(entry), Math.floor(width / size / 0.58));
+  const label = fitted(entryLabel(entry), size, width);
   if (term === 0) return slot(text, frame, write(label, "label", size, size / 3));
   const title = `index ${index}, term ${term}, ${kind} ${text}`;
   if (height < 36 && label && trace.scale && width >= 64) {

@@ -7,7 +7,8 @@ function sizeText(count) {
   return `${(count / 1e9).toFixed(2)} GB`;
 }
 
-function durationText(seconds) {
+function durationText(duration) {
+  const seconds = Math.max(0, duration); // a member's clock can be a little ahead of this page's
   const hours = Math.floor(seconds / 3600);
   const minutes = Math.floor(seconds / 60) % 60;
   const rest = String(Math.floor(seconds % 60)).padStart(2, "0");
@@ -32,16 +33,14 @@ function memberRow(name) {
   return row;
 }
 
-// `one` is what `followMembers` knows of the member now. It knows nothing of one that has been removed since.
-function writeRow(name, one, state, maxCommit, isPaused) {
+function writeRow(name, state, maxCommit, t) {
   const row = memberRow(name);
   const isUp = state.state === "up";
-  const about = isPaused ? null : one?.about;
   let status = "unreachable";
   if (isUp) status = statusOf(name, state);
   else if (!state.state) status = "no report yet";
   else if (state.state === "unseen") status = "unseen";
-  else if (about) status = `last seen ${durationText(now() - one.seen)} ago`;
+  else if (state.seen !== undefined) status = `last seen ${durationText(t - state.seen)} ago`;
   else if (state.state === "paused") status = "paused";
   const texts = state.role
     ? [
@@ -52,15 +51,15 @@ function writeRow(name, one, state, maxCommit, isPaused) {
         state.commit,
         state.applied,
         isUp ? maxCommit - state.applied : "",
-        about ? sizeText(about.disk) : "",
-        isUp && about ? durationText(about.upFrom + now()) : "",
+        state.disk === undefined ? "" : sizeText(state.disk),
+        isUp && state.begun !== undefined ? durationText(t - state.begun) : "",
         isUp ? state.sees || "none" : "",
       ]
     : [status, ...Array(9).fill("")];
   texts.forEach((text, place) => {
     if (row.children[place + 1].textContent !== String(text)) row.children[place + 1].textContent = text;
   });
-  row.firstChild.lastChild.textContent = one?.about?.core ? `runs ${one.about.core}` : "";
+  row.firstChild.lastChild.textContent = state.core ? `runs ${state.core}` : "";
   row.className = isUp ? "" : "gone";
   row.children[1].className = isUp ? `role-${state.role}` : "";
   return row;
@@ -85,13 +84,13 @@ function opinionsOf(lanes, states) {
   );
 }
 
-function writeMemberTable(members, lanes, states, isPaused) {
+const memberNames = (lanes, states) => lanes.filter((_, lane) => isMember(states[lane])).sort(inOrder);
+
+// Write the members' `states` at time `t`. Nothing else is read, so a past step looks as it did.
+function writeMemberTable(lanes, states, t) {
   const maxCommit = Math.max(0, ...states.map((one) => one.commit));
   const stateOf = (name) => states[lanes.indexOf(name)];
-  const rows = lanes
-    .filter((name) => stateOf(name).state !== "removed")
-    .sort(inOrder)
-    .map((name) => writeRow(name, members.get(name), stateOf(name), maxCommit, isPaused));
+  const rows = memberNames(lanes, states).map((name) => writeRow(name, stateOf(name), maxCommit, t));
   const { children } = at("rows");
   const isSame = children.length === rows.length && rows.every((row, place) => children[place] === row);
   if (!isSame) at("rows").replaceChildren(...rows);

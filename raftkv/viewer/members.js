@@ -16,6 +16,8 @@ function followMembers(recording, queueUpdate, onNewCluster) {
   const cluster = new Map(); // name -> see `newMember`
   let clusterId; // from the first frame, which comes from `home`
   let isStopped = false;
+  let target = ""; // the member that gets the requests
+  let pastNames = null; // while the page is paused: the members at the displayed step
   let windowUrls = ""; // the URLs for which the newest iframe was opened
   let allowedHosts = []; // the schemes and hosts that it may connect to, on any port
 
@@ -82,7 +84,7 @@ function followMembers(recording, queueUpdate, onNewCluster) {
       one.connectingSince = Infinity;
       one.urls.push(one.urls.shift());
       if (isRemoved(one) && one !== home) return;
-      if (at("asked").value === one.name && wasOpen) at("asked").value = reachable()[0] ?? one.name;
+      if (target === one.name && wasOpen) setTarget(reachable()[0] ?? one.name);
       markUnreachable(one);
       one.refusal = needsReason ? await refusalAt(url) : null;
       markUnreachable(one);
@@ -102,7 +104,7 @@ function followMembers(recording, queueUpdate, onNewCluster) {
       const isFirst = one.source === null;
       one.source = source;
       onFrame(one, frame);
-      if (isFirst && !cluster.get(at("asked").value)?.source) at("asked").value = one.name;
+      if (isFirst && !cluster.get(target)?.source) setTarget(one.name);
     };
     source.onerror = () => reconnect(true);
   }
@@ -126,7 +128,6 @@ function followMembers(recording, queueUpdate, onNewCluster) {
 
   function onFrame(one, frame) {
     one.about = { ...one.about, ...frame.about };
-    if (frame.about?.begun) one.about.upFrom = frame.t - frame.about.begun - now();
     one.seen = now();
     one.refusal = null;
     one.applied = frame.set?.applied ?? one.applied;
@@ -149,7 +150,7 @@ function followMembers(recording, queueUpdate, onNewCluster) {
     const listed = newest.about.members.map(({ name }) => name).sort(inOrder);
     const added = listed.filter((name) => !cluster.has(name));
     const removed = [...cluster.values()].filter((one) => !listed.includes(one.name) && !isReachable(one));
-    if (added.length) queueUpdate(() => listed.forEach((name) => recording.lane(name)));
+    if (added.length) queueUpdate(() => recording.addMembers(listed));
     for (const name of added) cluster.set(name, newMember(name, []));
     for (const one of removed) {
       cluster.delete(one.name);
@@ -182,10 +183,22 @@ function followMembers(recording, queueUpdate, onNewCluster) {
     }
   }
 
+  const writeOptions = onlyIfNew((options) => {
+    at("asked").replaceChildren(...options.map((name) => make("option", "", name)));
+  });
+
+  // Write the menu "via". At a past step, what happens in the present does not change its choice.
   function writeTargets() {
-    const { value } = at("asked");
-    at("asked").replaceChildren(...names().map((name) => make("option", "", name)));
-    if (cluster.has(value)) at("asked").value = value;
+    if (!cluster.has(target)) target = names()[0] ?? "";
+    const options = isStopped ? [] : (pastNames ?? names());
+    const wanted = pastNames ? at("asked").value : target;
+    writeOptions(options.join(), options);
+    if (options.includes(wanted) && at("asked").value !== wanted) at("asked").value = wanted;
+  }
+
+  function setTarget(name) {
+    if (cluster.has(name)) target = name;
+    writeTargets();
   }
 
   // Return why the page does not show all members, or "".
@@ -227,7 +240,7 @@ function followMembers(recording, queueUpdate, onNewCluster) {
       const subject = group.map(({ name }) => name).join(", ");
       return `${group.length > 1 ? "Each of " : ""}${subject} is waiting for ${awaited}.`;
     });
-    const commands = cures(waiting.some(lacksMajority)).map((command) => `raftkv ${command}`);
+    const commands = cures(waiting.some(lacksMajority)).map((command) => `${PROGRAM} ${command}`);
     if (commands.length > 0) sentences.push(`In a local cluster, go on with: ${commands.join("; ")}`);
     return sentences.join(" ");
   }
@@ -236,9 +249,10 @@ function followMembers(recording, queueUpdate, onNewCluster) {
   function stop() {
     isStopped = true;
     for (const one of cluster.values()) one.source = null;
-    at("asked").replaceChildren();
+    writeTargets();
   }
 
+  at("asked").addEventListener("input", () => setTarget(at("asked").value));
   listen(home);
   setInterval(markSilentMembers, 500);
   return {
@@ -246,6 +260,12 @@ function followMembers(recording, queueUpdate, onNewCluster) {
     reachable,
     problem,
     waitText,
+    target: () => target,
+    setTarget,
+    showPast(past) {
+      pastNames = past;
+      writeTargets();
+    },
     stop,
     get: (name) => cluster.get(name),
     urlOf: (name) => cluster.get(name)?.urls[0],

@@ -59,6 +59,7 @@ class Recording {
     notes: [],
     checked: false,
     lanes: [],
+    added: [],
     begin: 0,
     end: 0,
     entries: [],
@@ -94,6 +95,18 @@ class Recording {
       this.changed = 0;
     }
     return lanes.indexOf(name);
+  }
+
+  // Note that the cluster has these members. One that is new to this page was none at the earlier steps.
+  addMembers(names) {
+    const { lanes, added, steps } = this.trace;
+    const isLate = steps.length > 0;
+    for (const name of names.filter((one) => !lanes.includes(one))) {
+      const lane = this.lane(name);
+      if (!isLate) continue;
+      added.push(lane);
+      this.#add({ t: now(), lane, text: "is listed as a member", weight: 2 });
+    }
   }
 
   stateOf(name) {
@@ -162,7 +175,7 @@ class Recording {
     const state = this.isCrashed(name) ? "down" : "up";
     const unconnected = this.#updateConnections(lane, frame.about);
     if (state === "up") for (const one of frame.messages ?? []) this.#message(lane, name, one, unconnected);
-    const { sees, revision, caught_up } = frame.about ?? {};
+    const { sees, revision, caught_up, disk, core, begun } = frame.about ?? {};
     const entries = frame.entries ?? [];
     const add = entries.map((entry) => this.#place(entry));
     const isBeforePause = state === "up" && this.#postponePause(lane, t);
@@ -172,11 +185,15 @@ class Recording {
       ...(entries.length && { last: entries.at(-1)[0] }),
       ...(sees && { sees: sees.join(" ") }),
       ...(revision && { revision }),
+      ...(disk !== undefined && { disk }),
+      ...(core !== undefined && { core }),
+      ...(begun && { begun: this.#timeOf(name, begun) }),
       ...(caught_up !== undefined && { withholdsLog: !caught_up }),
     };
     const known = this.#known[lane];
     const isNew = known.state !== values.state;
     const set = this.#different(lane, values);
+    if (isNew && state === "down") set.seen = t;
     if (isNew) this.#reachableSince[lane] = t;
     if (isNew && this.#backlogUntil[lane] === Infinity) this.#backlogUntil[lane] = t + SAME_MOMENT_SECONDS;
     if (frame.about?.begun || frame.skipped) this.#stopAwaitingReceipts(lane);
@@ -373,6 +390,7 @@ class Recording {
     if (state !== "paused") this.#forgetFaultsOf(name);
     const set = this.#different(lane, { state });
     if (!set) return;
+    if (this.#lastFrame[lane] !== undefined) set.seen = this.#lastFrame[lane];
     if (state === "down") this.#clocks.delete(name);
     if (state === "paused") {
       this.#backlogUntil[lane] = Infinity;
@@ -521,7 +539,7 @@ function dropBefore(trace, since, statesAfter) {
         step.add ||
         !isOldBeat(step, step.t),
     );
-  const summaries = before.flatMap(({ log, ...set }, lane) => {
+  const summaries = before.flatMap(({ log, isToCome, ...set }, lane) => {
     const add = [...log]
       .sort((a, b) => a[0] - b[0])
       .slice(-KEPT_ENTRIES)

@@ -15,11 +15,13 @@ const INITIAL_STATE = {
   snapshot: 0,
   granted: [],
 };
+const isMember = ({ state, isToCome }) => state !== "removed" && !isToCome;
 const copied = (states) => states.map((one) => ({ ...one, log: new Map(one.log) }));
 
 // Replays a document's steps. `invalidate(from)` must be called when the steps from number `from` on change.
-function replayOf({ lanes, steps, messages, entries }) {
-  const initialStates = () => lanes.map(() => ({ ...INITIAL_STATE, log: new Map() }));
+function replayOf({ lanes, added = [], steps, messages, entries }) {
+  const initialStates = () =>
+    lanes.map((_, lane) => ({ ...INITIAL_STATE, isToCome: added.includes(lane), log: new Map() }));
   let checkpoints = [initialStates()];
   let cached = null;
 
@@ -28,7 +30,7 @@ function replayOf({ lanes, steps, messages, entries }) {
     const state = states[step.lane];
     const { last, term, role } = state;
     const message = messages[step.message];
-    Object.assign(state, step.set);
+    Object.assign(state, step.set, { isToCome: false });
     state.hasLog ||= step.set?.last !== undefined; // a node in another language may not report its log
     // `granted` has the lanes whose votes have reached this member since its role or term last changed.
     if (state.term !== term || state.role !== role) state.granted = [];

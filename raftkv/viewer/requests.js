@@ -19,10 +19,10 @@ function showRequests(members, recording, replay, returnToPresent) {
 
   const waitingFor = (name) => [...waiting].filter((one) => one.name === name);
 
-  async function request({ text, line, path, body, describe }, owner) {
-    const name = at("asked").value;
-    if (!name) {
-      at("answer").textContent = "not sent: this page is not connected to a member";
+  async function request({ text, line, path, body, describe }, owner, name) {
+    if (!members.get(name)) {
+      const reason = name ? `${name} is no longer a member` : "this page is not connected to a member";
+      at("answer").textContent = `not sent: ${reason}`;
       return null;
     }
     const begun = performance.now();
@@ -31,9 +31,11 @@ function showRequests(members, recording, replay, returnToPresent) {
     waiting.add(mine);
     const one = recording.addRequest(name, text);
     if (owner === newest) at("answer").textContent = `waiting for ${name} \u2026`;
+    let whole; // the answer, where the timeline has a short one
     try {
       const found = await call(members.urlOf(name), path, body, mine.ending.signal);
-      Object.assign(one, { outcome: "ok", answer: describe(found) });
+      Object.assign(one, { outcome: "ok", answer: describe(found, short) });
+      whole = describe(found, String);
     } catch (error) {
       one.outcome = path === "kv/put" && !isDefinite(error) ? "unknown" : "fail";
       one.answer = mine.ending.signal.aborted ? "abandoned for a newer request" : error.message;
@@ -41,23 +43,26 @@ function showRequests(members, recording, replay, returnToPresent) {
     waiting.delete(mine);
     one.end = recording.nowAt(name);
     if (owner !== newest) return null;
-    at("answer").textContent = `${name} after ${(performance.now() - begun).toFixed(1)} ms: ${one.answer}`;
+    at("answer").textContent =
+      `${name} after ${(performance.now() - begun).toFixed(1)} ms: ${whole ?? one.answer}`;
     at("answer").title = `$ ${line}`;
     return one;
   }
 
   // Send a request of the user's. Resolves to its operation, or to null if a newer one has followed.
   function ask(what) {
+    const name = at("asked").value; // at a past step, the menu has other members
+    members.setTarget(name);
     returnToPresent();
     newest = what;
-    return request(what, what);
+    return request(what, what, name);
   }
 
   const quoted = (text) => (/^[\w./:@%+-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`);
 
   const putOf = (key, value) => ({
-    text: `put ${short(key)} ${short(value)}`,
-    line: `raftkv put ${quoted(key)} ${quoted(value)}`,
+    text: `put ${quoted(short(key))} ${short(value)}`,
+    line: `${PROGRAM} put ${quoted(key)} ${quoted(value)}`,
     path: "kv/put",
     body: { key: encoded(key), value: encoded(value) },
     describe: (found) => `revision ${found.header.revision}`,
@@ -65,11 +70,11 @@ function showRequests(members, recording, replay, returnToPresent) {
 
   const getOf = (key, serializable) => ({
     text: `get ${short(key)}`,
-    line: `raftkv get ${quoted(key)}${serializable ? " --consistency serializable" : ""}`,
+    line: `${PROGRAM} get ${quoted(key)}${serializable ? " --consistency serializable" : ""}`,
     path: "kv/range",
     body: { key: encoded(key), serializable },
-    describe({ kvs, header }) {
-      const what = kvs ? `${short(decoded(kvs[0].value))} (revision ${kvs[0].mod_revision})` : "no such key";
+    describe({ kvs, header }, shown) {
+      const what = kvs ? `${shown(decoded(kvs[0].value))} (revision ${kvs[0].mod_revision})` : "no such key";
       return serializable ? `${what}, as of its revision ${header.revision}, which may be stale` : what;
     },
   });
@@ -80,9 +85,9 @@ function showRequests(members, recording, replay, returnToPresent) {
   // The stress writes only to a connected member, because a new cluster may have taken the port of any other. It
   // never abandons a request, and leaves room for one of the user's.
   function putStressKey() {
-    const name = at("asked").value;
+    const name = members.target();
     if (!members.isConnected(name) || waitingFor(name).length >= MAX_WAITING - 1) return;
-    request(putOf(`stress/${count % 10}`, String(++count)), stress);
+    request(putOf(`stress/${count % 10}`, String(++count)), stress, name);
   }
 
   function toggleStress() {

@@ -33,7 +33,7 @@ function referenceView(trace) {
 function stagePanel(trace, replay, cursor, playback, actions, onStep) {
   const { lanes, steps, messages, failure, chapters } = trace;
   const { statesAfter } = replay;
-  const paintCluster = clusterViewWithoutRemoved(at("stage"), trace, actions);
+  const paintCluster = clusterViewOfMembers(at("stage"), trace, actions);
   const paintReference = trace.reference && referenceView(trace);
   const firstSeen = new WeakMap(); // when each live message was first drawn
   let frameRequested = false;

@@ -55,11 +55,11 @@ function showKeys(members) {
   let loading = null; // the request for the list, with the `question` that it answers
   let history = null; // ends the request for a key's versions
   let isFetchingLease = false;
-  let pastRevisions = null; // while paused: each member's revision at the displayed step
+  let pastStates = null; // while paused: each member's state at the displayed step
 
   function leaseText(id) {
     if (!id || id === "0") return "";
-    if (pastRevisions) return "yes"; // only the time that is left now is known
+    if (pastStates) return "yes"; // only the time that is left now is known
     const known = leases.get(id);
     if (!known || known.left === null || now() - known.at > 2 * LEASE_REFRESH_SECONDS) return "\u2026";
     return known.left < 0 ? "expired" : `${Math.max(0, Math.ceil(known.left - (now() - known.at)))} s`;
@@ -116,17 +116,23 @@ function showKeys(members) {
     at("key-rows").replaceChildren(...rows);
   }
 
-  // `revision` is 0 for the newest.
-  async function loadKeys(name, filter, revision, signal) {
+  // Show the keys of member `name`, as `source` has them. `revision` is 0 for the newest.
+  async function loadKeys(name, source, filter, revision, signal) {
     const request = { ...prefixed(filter), limit: MAX_KEYS, serializable: true, revision };
-    const { kvs = [], count, header } = await call(members.urlOf(name), "kv/range", request, signal);
+    const { kvs = [], count, header } = await call(members.urlOf(source), "kv/range", request, signal);
     if (signal.aborted) return;
     const of = count > kvs.length ? ` of ${count}` : "";
     const keys = Number(count) === 1 ? "key" : "keys";
     writeKeys(
       `${kvs.length}${of} ${keys} on ${name} at ${revision ? "past " : ""}revision ${revision || header.revision}`,
-      kvs.map((kv) => rowOf(name, kv)),
+      kvs.map((kv) => rowOf(source, kv)),
     );
+  }
+
+  // All members have the same keys at a revision, so another can stand in for one that is gone by now.
+  function sourceOf(name, revision) {
+    const hasIt = (one) => members.reachable().includes(one) && members.about(one).revision >= revision;
+    return [name, ...members.names()].find(hasIt) ?? name;
   }
 
   // Reload the selected member's keys if they may have changed. Only a member that reports is asked: a paused one
@@ -135,12 +141,14 @@ function showKeys(members) {
     const name = at("asked").value;
     if (!name) return;
     const filter = at("filter").value;
-    const isReachable = members.reachable().includes(name);
-    const { revision, compacted } = members.about(name) ?? {};
-    const past = pastRevisions ? (pastRevisions.get(name) ?? -1) : 0;
-    const isRefused = Boolean(members.get(name)?.refusal);
-    const question = [name, isReachable, isRefused, past, filter].join(" ");
-    if (isReachable) writeLeases(name);
+    const then = pastStates?.get(name);
+    const past = then ? (then.revision ?? -1) : 0;
+    const source = then ? sourceOf(name, past) : name;
+    const isReachable = members.reachable().includes(source) && !(then?.state && then.state !== "up");
+    const { revision, compacted } = members.about(source) ?? {};
+    const isRefused = Boolean(members.get(source)?.refusal);
+    const question = [name, source, isReachable, isRefused, past, filter].join(" ");
+    if (isReachable) writeLeases(source);
     if (loading?.question === question) return;
     const wanted = [question, past ? compacted : revision].join(" ");
     if (wanted === shown) return;
@@ -154,7 +162,7 @@ function showKeys(members) {
     const ending = new AbortController();
     loading = { question, ending };
     try {
-      await loadKeys(name, filter, past, ending.signal);
+      await loadKeys(name, source, filter, past, ending.signal);
     } catch (error) {
       if (ending.signal.aborted) return;
       writeKeys(`${name}: ${error.message}`);
@@ -180,8 +188,8 @@ function showKeys(members) {
   for (const id of ["filter", "asked"]) at(id).addEventListener("input", refresh);
   setInterval(refresh, POLL_MILLISECONDS);
   return {
-    showRevisions: (revisions) => {
-      pastRevisions = revisions;
+    showPast(states) {
+      pastStates = states;
     },
   };
 }
@@ -190,9 +198,14 @@ function showKeys(members) {
 function showWatch(members, recording, returnToPresent) {
   let watch = null; // its `range` of keys, the `next` revision that it needs, and the `member` that serves it
 
+  let shownRevision = Infinity; // the log hides what came after it
+  let loggedRevision = 0;
+
   const log = (text) => logItem(remark(text));
 
-  function logItem(item) {
+  function logItem(item, revision = loggedRevision) {
+    item.dataset.revision = loggedRevision = revision;
+    item.hidden = revision > shownRevision;
     at("changes-seen").prepend(item);
     while (at("changes-seen").childElementCount > MAX_EVENTS) at("changes-seen").lastChild.remove();
   }
@@ -222,7 +235,7 @@ function showWatch(members, recording, returnToPresent) {
         );
       }
       mine.next ||= Number(header.revision) + 1;
-      for (const event of events) logItem(changeItem(event));
+      for (const event of events) logItem(changeItem(event), Number(event.kv.mod_revision));
       if (events.length) mine.next = Number(events.at(-1).kv.mod_revision) + 1;
     }
   }
@@ -261,4 +274,10 @@ function showWatch(members, recording, returnToPresent) {
     keepWatching();
   });
   setInterval(keepWatching, POLL_MILLISECONDS);
+  return {
+    showUpTo(revision) {
+      shownRevision = revision;
+      for (const item of at("changes-seen").children) item.hidden = Number(item.dataset.revision) > revision;
+    },
+  };
 }

@@ -47,6 +47,7 @@ function logTable({ lanes, steps, entries }, cursor) {
   }
 
   function writeLogs(states, step) {
+    const columns = [...states.keys()].filter((lane) => !states[lane].isToCome);
     const changed = new Set(step.add ?? []);
     const last = Math.max(0, ...states.map((one) => one.last));
     const low = Math.max(
@@ -57,14 +58,16 @@ function logTable({ lanes, steps, entries }, cursor) {
     const head = make(
       "thead",
       "",
-      make("tr", "", make("th", "index", "index"), ...states.map((state, lane) => laneHead(lane, state))),
+      make("tr", "", make("th", "index", "index"), ...columns.map((lane) => laneHead(lane, states[lane]))),
     );
     const body = make("tbody", "");
     for (let index = last; index >= low; index--) {
       const held = new Set(
         states.filter((one) => index <= one.last && index >= one.first).map((one) => one.log.get(index)),
       );
-      const cells = states.map((state, lane) => cell(state, index, lane === step.lane ? changed : new Set()));
+      const cells = columns.map((lane) =>
+        cell(states[lane], index, lane === step.lane ? changed : new Set()),
+      );
       body.append(
         make(
           "tr",
@@ -76,7 +79,7 @@ function logTable({ lanes, steps, entries }, cursor) {
     }
     if (low > 1) body.append(make("tr", "", make("th", "index", "\u2026")));
     at("log").replaceChildren(head, body);
-    at("log").style.minWidth = `${48 + lanes.length * 108}px`;
+    at("log").style.minWidth = `${48 + columns.length * 108}px`;
   }
 
   at("log-legend").textContent =
@@ -85,7 +88,7 @@ function logTable({ lanes, steps, entries }, cursor) {
   const writeLogsIfNew = onlyIfNew(writeLogs);
   return (states, number) => {
     const marked = Math.min(number, cursor.current); // a live run's last steps are mostly heartbeats
-    const shown = states.map(({ log, sees, revision, elapsed, timeout, ...values }) => values);
+    const shown = states.map(({ log, sees, revision, disk, elapsed, timeout, ...values }) => values);
     writeLogsIfNew(JSON.stringify([marked, cursor.following, shown]), states, steps[marked]);
   };
 }

@@ -84,7 +84,7 @@ def test_put_is_replayed_until_it_is_committed_everywhere(tab: Tab) -> None:
     expect(page.locator("#stage .packet.append").first).to_be_attached()
     page.get_by_label("speed").select_option("4")
     expect(page.locator("#live")).to_have_text("live")
-    expect(page.locator("#stage .slot", has_text="x=replay").locator(".committed")).to_have_count(3)
+    expect(page.locator("#stage .slot", has_text="put x replayed").locator(".committed")).to_have_count(3)
 
 
 def test_saved_steps_show_no_effect_before_its_cause(tab: Tab, cluster: LocalCluster) -> None:

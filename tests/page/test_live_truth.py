@@ -60,12 +60,23 @@ def test_enter_writes_or_reads_and_a_long_value_unfolds(tab, page):
         page.press("#value", "Enter")
         expect(page.locator("#key-rows")).to_contain_text(value)
     page.press("#key", "Enter")
-    expect(page.locator("#answer")).to_contain_text("(revision")
+    expect(page.locator("#answer")).to_contain_text(f"{values[1]} (revision")
     page.click("#key-rows summary")
     expect(page.locator("#key-rows")).to_contain_text(values[1], use_inner_text=True)
     tab.click("history")
     page.locator("#versions summary").last.click()
     expect(page.locator("#versions")).to_contain_text(values[0], use_inner_text=True)
+
+
+def test_a_label_shows_where_its_key_ends_and_stays_inside_its_box(tab, page):
+    for key, value, label in (("W" * 20, "M", "WW"), ("a b", "c", '"a b"=c')):
+        page.fill("#key", key)
+        page.fill("#value", value)
+        tab.click("put")
+        expect(page.locator("#stage [data-log=n1] .slot .label").last).to_contain_text(label)
+    excesses = page.locator("#stage .slot:has(.label)").evaluate_all("""(slots) => slots.map((slot) =>
+        slot.querySelector(".label").getBBox().width - slot.querySelector("rect").getBBox().width)""")
+    assert max(excesses) <= 0
 
 
 def test_heal_names_a_paused_member_that_it_has_skipped(tab, page, cluster):
@@ -159,8 +170,6 @@ def test_a_learner_is_named_and_leaves_the_watch_to_a_voter(tab, page, cluster, 
     cluster.add(free_ports(2))
     cluster.remove("n4")
     expect(tab.row("n4")).to_have_count(0)
-    page.click("#first")
-    expect(tab.role("n4")).to_have_text("no report yet")  # the table has the members of the displayed step
 
 
 def test_a_member_that_is_added_while_the_pages_own_is_dead_appears(tab, page, cluster):

@@ -137,6 +137,8 @@ def environment(environ: Mapping[str, str]) -> dict[str, str]:
         name: value for name, value in python.environment(environ).items() if not name.startswith("RAFTKV_")
     }
     kept["PYTHONUNBUFFERED"] = "1"
+    if "RAFTKV_PROGRAM" in environ:  # no setting: the live page's commands begin with it
+        kept["RAFTKV_PROGRAM"] = environ["RAFTKV_PROGRAM"]
     return kept
 
 

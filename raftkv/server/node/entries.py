@@ -1,5 +1,7 @@
 """Decoding of log entries for display: the debug endpoints, the viewer and ``raftkv wal dump`` share it."""
 
+import json
+import re
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
@@ -96,7 +98,7 @@ def command_summary(data: bytes) -> tuple[str, str]:
 def _request(request: Any) -> str:
     match request:
         case PutRequest():
-            return f"put {_text(request.key)} {_text(request.value)}"
+            return f"put {_word(request.key)} {_text(request.value)}"
         case DeleteRangeRequest():
             return f"delete {_keys(request)}"
         case RangeRequest():
@@ -162,6 +164,12 @@ def _compare(compare: Compare) -> str:
 
 def _keys(request: DeleteRangeRequest | RangeRequest) -> str:
     return f"a range from {_text(request.key)}" if request.range_end else _text(request.key)
+
+
+def _word(data: bytes) -> str:
+    """Return a key so that its end is clear, if a value follows: in quotes, unless it is one word."""
+    text = _text(data)
+    return text if re.fullmatch(r'[^\s"]+', text) else json.dumps(text, ensure_ascii=False)
 
 
 def _text(data: bytes) -> str:
