@@ -308,7 +308,7 @@ def test_an_answer_that_sleeps_is_wrong_at_its_line(page):
 def test_an_answers_change_to_a_base_class_ends_with_its_check(page):
     visit(page, "write/6")
     spoiler = "from raftkv.raft.core import Raft\nRaft.step = Raft.tick = None\n"
-    assert "Wrong" in verdict_on(page, spoiler + lessons()[6].answer)
+    assert "'NoneType' object is not callable" in verdict_on(page, spoiler + lessons()[6].answer)
     assert "Right" in verdict_on(page, lessons()[6].answer)
 
 

@@ -12,7 +12,7 @@ from playwright.sync_api import expect
 from raftkv.classroom.site.builder import site_server
 from raftkv.classroom.site.chapter import read_chapters
 from tests.checkout import ROOT
-from tests.page.course import START_MILLISECONDS, click, open_tab, shared_script, visit
+from tests.page.course import START_MILLISECONDS, click, link_to, open_tab, shared_script, visit
 from tests.page.tab import watch_errors
 from tests.release import FIXTURES, RELEASES
 from tests.release.browser import DESCRIBE_RUN, second_layer
@@ -37,6 +37,7 @@ WITH_A_SITE = [new for old, new in pairwise(RELEASES) if site_fixtures(new) != s
 WITH_CHAPTERS = [one for one in WITH_A_SITE if one != "0.3.0"]
 WITH_PROGRAMS = [one for one in WITH_CHAPTERS if one != "0.4.0"]
 WITH_NOTES = [one for one in WITH_PROGRAMS if one != "0.5.0"]
+WITH_RUNS = [one for one in WITH_A_SITE if b'/ playground"' in site_fixtures(one)["browser.json"]]
 
 pytestmark = pytest.mark.e2e
 
@@ -106,6 +107,24 @@ def test_a_new_tab_goes_on_with_the_last_saved_run_of_the_playground(browser, co
         expect(page.locator("#core")).to_have_value("paper")
         page.click("#forward")
         expect(page.locator("#move")).to_have_text("4: heal")
+        click(page, "Saved runs")
+        expect(page.locator("#run-list li")).to_have_count(2)
+        page.locator("#run-list button").last.click()
+        expect(page.locator("#play-view .member")).to_have_count(5)
+
+
+@pytest.mark.parametrize("version", WITH_RUNS)
+def test_each_saved_run_is_listed_and_opens_where_it_was_left(browser, course_url, kept):
+    (saved,) = (json.loads(value) for key, value in kept["storage"].items() if key.endswith(" playground"))
+    with browser.new_context() as context:
+        page = open_tab(context, f"{course_url}#{link_to('raftkv', ['cluster 3'])}")
+        for number, one in enumerate(saved):
+            page.evaluate("(items) => { Object.assign(localStorage, items); }", kept["storage"])
+            click(page, "Saved runs")
+            page.locator("#run-list button").nth(number).click()
+            assert shared_script(page) == one["script"][: one["position"] + 1]
+            expect(page.locator("#moment")).to_have_attribute("max", str(len(one["script"]) - 1))
+            expect(page.locator("#core")).to_have_value(one["core"])
 
 
 def test_downloaded_archive_can_be_uploaded(page, kept, version):
