@@ -8,7 +8,7 @@ One of three mechanisms supplies the ticks:
 - In a browser, which has neither, ``sys.monitoring`` reports each turn of a loop in code that is not part of
   raftkv or the standard library. A tab can be starved or suspended at any time, so no clock is read there.
   Wall-clock time is the number of those turns, plus the seconds for which the code asks to sleep, and CPU
-  time stands still.
+  time does not advance.
 
 None of them can interrupt a loop inside one C function; ``isolation`` deals with that.
 """

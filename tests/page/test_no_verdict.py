@@ -1,4 +1,4 @@
-"""What the page cannot judge gets no verdict: in an exercise, in a repair and in the playground."""
+"""Checks that the page cannot finish get no verdict: in an exercise, in a repair and in the playground."""
 
 import pytest
 from playwright.sync_api import expect
@@ -34,6 +34,8 @@ ONLY_OUTSIDE_THE_BROWSER = (
 )
 """Lines that ``learn check`` accepts, and that the page's Python cannot run."""
 
+ENDLESS_RECURSION = "def again(): again()\nagain()"
+
 SILENT_WORKER = """window.Worker = class {
     terminate() {}
     postMessage({ name }) {
@@ -67,7 +69,13 @@ def test_an_answer_that_needs_more_than_the_pages_python_gets_no_verdict(page):
 
 def test_a_mistake_that_looks_like_a_limit_is_wrong(page):
     visit(page, "write/6")
-    for lines in ("lazy = import", "frozen_dict()", "[].push(1)", "from raftkv.raft import Nothing"):
+    for lines in (
+        "lazy = import",
+        "frozen_dict()",
+        "[].push(1)",
+        "from raftkv.raft import Nothing",
+        ENDLESS_RECURSION,
+    ):
         assert result_of(page, f"{lines}\n{RIGHT}") == "wrong", lines
     fallback = "def make(): frozendict()\ntry: make()\nexcept NameError: pass\n"
     assert result_of(page, fallback + COUNTS_OLD_TERMS) == "wrong"
