@@ -34,10 +34,10 @@ step
     (``elapsed`` and ``timeout``, which is 0 if unknown), a leader's ``progress`` (name -> [matchIndex,
     nextIndex]), and the ``voters`` and ``learners`` of the member's configuration (names, separated by
     spaces). ``withholdsLog`` is true while a live member sends no entries. The live page's table also
-    reads ``sees``, ``revision``, ``disk`` (bytes), ``core``, and the times ``begun`` and ``seen``.
-    ``add``? lists entries that are
-    now in the log, each replacing any entry at its index. Entries below ``first`` and above ``last`` are
-    removed. ``rule``? describes the Raft rule behind the step. Steps are in the order in which they happened.
+    reads ``sees``, ``revision``, ``disk`` (bytes), ``core``, and the times ``begun`` and ``seen``. ``add``?
+    lists entries that are now in the log, each replacing any entry at its index. Entries below ``first`` and
+    above ``last`` are removed. ``rule``? describes the Raft rule behind the step. Steps are in the order in
+    which they happened.
 message
     ``from`` and ``to`` (lanes), ``kind``, ``text``, ``sent``, and ``weight``? as for a step. ``arrived``? or
     ``lost``? is a time; with neither, the message is still in flight at the end. ``why``? gives the reason
