@@ -195,7 +195,10 @@ def test_the_course_ends_with_the_rules_of_part_two_and_a_program(page):
     links = page.locator("#screen-text a[href^='#learn/']")
     assert links.evaluate_all("(all) => all.map((one) => one.hash.slice('#learn/'.length))") == [*CHALLENGES]
     assert f"```python\n{page.locator('#screen-text pre').text_content()}```" in LAST_SCREEN.text
-    page.locator("#dots a").last.click()  # an address alone finishes no chapter
+    for address in SCREENS:
+        if address.startswith("controllers/"):
+            open_screen(page, address)
+    visit(page, "learn/controllers/5")
     click(page, "All chapters \u2192")
     expect(page.locator("#path li").last).to_have_class("done")
 
