@@ -145,9 +145,9 @@ function showKeys(members) {
     const past = then ? (then.revision ?? -1) : 0;
     const source = then ? sourceOf(name, past) : name;
     const isReachable = members.reachable().includes(source) && !(then?.state && then.state !== "up");
-    const { revision, compacted } = members.about(source) ?? {};
+    const { revision, compacted, caught_up: hasCaughtUp } = members.about(source) ?? {};
     const isRefused = Boolean(members.get(source)?.refusal);
-    const question = [name, source, isReachable, isRefused, past, filter].join(" ");
+    const question = [name, source, isReachable, isRefused, hasCaughtUp, past, filter].join(" ");
     if (isReachable) writeLeases(source);
     if (loading?.question === question) return;
     const wanted = [question, past ? compacted : revision].join(" ");
@@ -157,6 +157,7 @@ function showKeys(members) {
     loading = null;
     if (isRefused) return writeKeys(`${name} refuses this page`);
     if (!isReachable) return writeKeys(`${name}: no response`);
+    if (hasCaughtUp === false) return writeKeys(`${source} has not caught up with a leader yet`);
     if (past < 0) return writeKeys(`${name} had not reported at this step`);
     if (past && past < compacted) return writeKeys(`${name}: revision ${past} is compacted`);
     const ending = new AbortController();

@@ -133,8 +133,9 @@ def record_progress(page):
     """Finish two chapters, and stop in a third."""
     done, current = ["one-server", "elections"], "committing"
     for name in done:
-        visit(page, f"learn/{name}/99")
-        page.locator("#dots a").last.click()  # an address alone finishes no chapter
+        visit(page, f"learn/{name}")
+        for dot in page.locator("#dots a").evaluate_all("(dots) => dots.map((dot) => dot.hash)"):
+            visit(page, dot)
         expect(page.locator("#screen-title")).to_have_text("What you found out")
     visit(page, f"learn/{current}/1")
     while page.url.endswith("/1"):
