@@ -8,7 +8,7 @@ The package has three parts. **The rules** decide, do no I/O, and serve both tra
 - ``liveness``: when a silent connection is given up. Its ``Monitor`` plans probes for each ``Wait``, whose
   ``Subject`` says what to read. ``position`` and ``tenure`` have the subjects of streams.
 - ``position``: where a stream resumes; ``tenure``: when a lease is renewed, and when it is lost
-- ``copy_position``: when a live copy may resume; ``prefix_state``: its keys at one revision
+- ``copy_position``: how events change a live copy; ``prefix_state``: its keys at one revision
 - ``endpoint``: the order of the members; ``credentials``: when to log in (it also loads the TLS files)
 - ``arguments``, ``keys``, ``ops``, ``compare`` and ``pages`` build requests.
 - ``responses``, ``decoding``, ``results`` and ``errors`` interpret responses.

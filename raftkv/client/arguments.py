@@ -31,6 +31,8 @@ def _is_number(value: object) -> TypeGuard[SupportsFloat]:
 
 def integer(name: str, value: object, expected: str = "an int") -> int:
     """Return a whole number as an int. None counts as 0, which means "not set" in etcd's API."""
+    if type(value) is int:  # the checks below are slow
+        return value
     if value is None:
         return 0
     if _is_number(value):

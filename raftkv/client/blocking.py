@@ -15,7 +15,7 @@ from contextlib import ExitStack, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn, Protocol, Self, Unpack
 
-from raftkv.client.arguments import LeaseRef, url_list
+from raftkv.client.arguments import LeaseRef, duration, url_list
 from raftkv.client.client import Client
 from raftkv.client.cluster import Cluster
 from raftkv.client.election import Election, Leadership
@@ -60,6 +60,7 @@ class _Session:
         self.client = client
         # Not epoll, which a forked child shares: when it exits, it would unregister the parent's sockets.
         self.thread = LoopThread("client", client.close, fork_safe_selector())
+        self.thread.on_stop = client._http.begin_closing  # noqa: SLF001 - the two forms of one class
         _threads.add(self.thread)
         weakref.finalize(self, self.thread.stop).atexit = False
 
@@ -348,6 +349,19 @@ class BlockingWatch(BlockingSubscription[Event]):
     def __init__(self, session: _Session, watch: Watch) -> None:
         super().__init__(session, watch)
         self._watch = watch
+        self._may_be_interrupted = False  # then the loop may yet put an event back, which must come first
+
+    def next(self, timeout: float | None = None) -> Event:
+        """Return the next event. Raises TimeoutError after ``timeout`` seconds, StopIteration at the end."""
+        if timeout is not None:
+            duration("timeout", timeout)
+        # An event that has arrived needs no call on the client's thread, which costs far more than the event.
+        may_take = self._session.thread.is_open and not self._may_be_interrupted
+        if not (event := may_take and self._watch._take_arrived()):  # noqa: SLF001
+            self._may_be_interrupted = True
+            event = super().next(timeout)
+            self._may_be_interrupted = False
+        return event
 
     @property
     def next_revision(self) -> int:
@@ -378,6 +392,12 @@ class BlockingLiveCopy(BlockingSubscription[PrefixState]):
         """The newest state, without a request or a wait. It lags behind the store."""
         self._session.thread.refuse_fork()  # in a child, it would never change again
         return self._copy.state
+
+    @property
+    def stale_since(self) -> float | None:
+        """None while the copy follows the store, and otherwise the last ``time.time()`` at which it did."""
+        self._session.thread.refuse_fork()
+        return self._copy.stale_since
 
 
 class BlockingLease(LeaseRef):

@@ -37,6 +37,7 @@ from raftkv.schema.kv import (
     DeleteRangeResponse,
     KeyValue,
     PutResponse,
+    RangeResponse,
     RequestOp,
 )
 from raftkv.schema.watch import FilterType, WatchCreateRequest
@@ -98,7 +99,8 @@ class Client:
         A nonzero ``revision`` reads the past. A ``serializable`` read is served from one member's state and
         may be stale.
         """
-        answer = await self._range(ops.get(key, revision=revision, serializable=serializable))
+        request = ops.get(key, revision=revision, serializable=serializable).request_range
+        answer = await self._http.call("/v3/kv/range", request, RangeResponse, repeatable=True)
         return answer.kvs[0] if answer.kvs else None
 
     async def get_range(self, start: Text, end: Text | None = None, **options: Unpack[RangeOptions]) -> Found:
@@ -224,7 +226,7 @@ class Client:
 
     async def _range(self, op: RequestOp) -> Found:
         assert op.request_range is not None
-        return await read_range(self._http.call, op.request_range)
+        return await read_range(self._http, op.request_range)
 
     async def _delete(self, op: RequestOp) -> Deleted:
         request, path = op.request_delete_range, "/v3/kv/deleterange"

@@ -39,7 +39,7 @@ class ResponseTooLarge(WrongAnswer):
 
 
 class StoreReplaced(WrongAnswer):
-    """A watch cannot resume, because the store was restored from a backup, wiped, or is another cluster."""
+    """A watch or a long read cannot go on, because the store was restored, wiped, or is another cluster."""
 
 
 class Refused(RaftKvError):

@@ -6,9 +6,9 @@ import json
 import math
 import socket
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from contextvars import ContextVar
-from functools import partial
+from functools import lru_cache, partial
 from ssl import SSLContext
 from typing import TYPE_CHECKING, Any
 
@@ -47,6 +47,12 @@ CLEANUP_SECONDS = 5.0
 
 CANCEL_ITERATIONS = 8
 """Loop iterations that ``close`` gives a cancellation to reach child tasks, one level in each."""
+
+STALL_SECONDS = 0.5
+"""A response that begins later starts a new epoch: a proxy may have held its request through a restore."""
+
+epoch_of_request: ContextVar[object] = ContextVar("epoch_of_request", default=None)
+"""The ``Http.epoch`` in which the running task last sent a request."""
 
 _own_blocks: ContextVar[tuple[asyncio.Future[None], ...]] = ContextVar("own_blocks", default=())
 """The ends of the blocks around the running code. ``close`` must not wait for those, even in a child task."""
@@ -95,7 +101,7 @@ class Http:
             self._context = current_context(self._tls) if uses_tls else None
             from raftkv.client.pool import Pool  # it needs aiohttp, which a browser lacks
 
-            self._connections = Pool()
+            self._connections = Pool(epoch_of_request)
             self._session = aiohttp.ClientSession(connector=self._connections)
             self.endpoints.suspicions.add(self._retire_connections)
             self._loop = asyncio.get_running_loop()
@@ -108,9 +114,18 @@ class Http:
         """Whether there is a connection pool."""
         return self._session is not None
 
+    @property
+    def epoch(self) -> object:
+        """An object that stays the same until a connection is opened, an attempt fails, or one stalls."""
+        return self._connections and self._connections.epoch
+
+    def begin_closing(self) -> None:
+        """Set ``closes_at``. Any thread may call this."""
+        self.closes_at = min(self.closes_at, clock.now() + CLEANUP_SECONDS)
+
     async def close(self) -> None:
         """Close all connections. This goes on if the caller is cancelled."""
-        self.closes_at = min(self.closes_at, clock.now() + CLEANUP_SECONDS)
+        self.begin_closing()
         await asyncio.shield(self._close())
 
     async def _close(self) -> None:
@@ -165,7 +180,7 @@ class Http:
         deadline = clock.now() + (self.timeout if seconds is None else seconds)
         return Call(self.endpoints, deadline, repeatable=repeatable, what=what)
 
-    async def call[M](
+    def call[M](
         self,
         path: str,
         request: Any,
@@ -174,14 +189,14 @@ class Http:
         repeatable: bool,
         streamed: bool = False,
         seconds: float | None = None,
-    ) -> M:
+    ) -> Awaitable[M]:
         """Send a request, retrying where that is safe, and return the response.
 
         ``streamed`` means that the response is a stream of one message. ``seconds`` replaces the client's
         timeout. Raises the errors of ``Call.after``.
         """
         call = self.begin(path, repeatable=repeatable, seconds=seconds)
-        return await self.send(call, path, request, reply, streamed=streamed)
+        return self.send(call, path, request, reply, streamed=streamed)
 
     async def send[M](
         self, call: Call, path: str, request: Any, reply: type[M], *, streamed: bool = False
@@ -193,7 +208,10 @@ class Http:
             try:
                 seconds = call.attempt_timeout(clock.now())
                 attempt = partial(self._post, call.endpoint, path, body, seconds, read, call=call)
-                response = await self._hedged(attempt, call.hedges(seconds), lambda: call.heard_at)
+                if call.is_hedged:
+                    response = await self._hedged(attempt, call.hedges(seconds), lambda: call.heard_at)
+                else:
+                    response = await attempt()
             except RaftKvError as error:
                 pause = call.after(error, clock.now())
                 if self.closed:
@@ -280,37 +298,20 @@ class Http:
         """Make an attempt, and start a copy on a new connection whenever nothing has arrived for a pause."""
         if (pause := next(pauses, None)) is None:
             return await attempt()
-        copies: list[asyncio.Task[T]] = []
-        answered: list[asyncio.Task[T]] = []
-        first = timers.Timeout(math.inf)
-        timer: timers.Timer
-
-        def after_pause(pause: float) -> None:
-            nonlocal timer
-            if (left := heard_at() + pause - clock.now()) <= 0:
-                self._retire_connections()
-                copies.append(self.spawn(attempt()))
-                copies[-1].add_done_callback(on_end)
-                left = pause = next(pauses, math.inf)
-            timer = timers.Timer(left, partial(after_pause, pause), timers.SILENCE_STEPS)
-
-        def on_end(copy: asyncio.Task[T]) -> None:
-            if not copy.cancelled() and settles_a_hedge(copy.exception()):
-                answered.append(copy)
-                first.expire()
-
-        timer = timers.Timer(pause, partial(after_pause, pause), timers.SILENCE_STEPS)
+        hedge = _Hedge(partial(self._start_copy, attempt), pause, pauses, heard_at)
         try:
-            async with first:
+            async with hedge.first:
                 return await attempt()
         except TimeoutError:
-            if not answered:
+            if hedge.answered is None:
                 raise
-            return answered[0].result()
+            return hedge.answered.result()
         finally:
-            timer.cancel()
-            for copy in copies:
-                copy.cancel()
+            hedge.cancel()
+
+    def _start_copy[T](self, attempt: Callable[[], Coroutine[Any, Any, T]]) -> asyncio.Task[T]:
+        self._retire_connections()
+        return self.spawn(attempt())
 
     async def _post[M](
         self,
@@ -326,18 +327,18 @@ class Http:
 
         Raises Unreachable, NoAnswer, Refused and WrongAnswer.
         """
-
-        async def attempt() -> M:
-            token = await self._token(endpoint, seconds)
-            with self._credentials.presenting(token):
-                return read(endpoint, *await self._exchange(endpoint, path, body, seconds, token, call=call))
-
-        try:
-            return await attempt()
-        except Refused as error:
-            if classify(error).reaction is not Reaction.LOG_IN:
-                raise
-        return await attempt()
+        may_repeat = True
+        while True:
+            try:
+                if (token := self._credentials.token) is None:
+                    token = await self._token(endpoint, seconds)
+                with self._credentials.presenting(token):
+                    status, raw = await self._exchange(endpoint, path, body, seconds, token, call=call)
+                    return read(endpoint, status, raw)
+            except Refused as error:
+                if not may_repeat or classify(error).reaction is not Reaction.LOG_IN:
+                    raise
+            may_repeat = False
 
     async def _token(self, endpoint: Endpoint, seconds: float) -> str:
         """Return the token, after a login if one is due. Raises Refused and Unreachable."""
@@ -392,12 +393,16 @@ class Http:
             if call is not None:
                 silence.restart(min(seconds, call.heard(clock.now())))
 
+        sent_at = clock.now()
         with _as_outcome(endpoint):
-            async with (
-                timers.silence(seconds) as silence,
-                self._request(endpoint, path, body, seconds, headers_for(token)) as response,
-            ):
-                return response.status, await _content(endpoint, response, on_part)
+            async with timers.silence(seconds) as silence:
+                response = await self._request(endpoint, path, body, seconds, headers_for(token))
+                try:
+                    if call is not None:  # a wait for a lock has none, and may take any time
+                        self._note_delay(sent_at)
+                    return response.status, await _content(endpoint, response, on_part)
+                finally:
+                    response.close()  # after a complete response, the connection is already back in the pool
 
     async def stream[M](
         self, endpoint: Endpoint, path: str, request: Any, reply: type[M], seconds: float
@@ -405,15 +410,21 @@ class Http:
         """Open a stream of responses. Raises the same errors as ``Stream.next``."""
         token = await self._token(endpoint, seconds)
         body, headers = json_encode.encode(request), headers_for(token, is_stream=True)
+        sent_at = clock.now()
         with self._credentials.presenting(token), _as_outcome(endpoint):
             async with timers.silence(seconds):
                 response = await self._request(endpoint, path, body, seconds, headers)
+                self._note_delay(sent_at)
                 if response.status == OK:
                     _keep_alive(response)
                     return Stream(endpoint, response, reply, self._credentials, token)
                 async with response:
                     raw = await _content(endpoint, response)
             raise refusal(response.status, json_object(endpoint, response.status, raw))
+
+    def _note_delay(self, sent_at: float) -> None:
+        if clock.now() - sent_at > STALL_SECONDS and self._connections is not None:
+            self._connections.epoch = object()
 
     def _request(
         self, endpoint: Endpoint, path: str, body: bytes, seconds: float, headers: dict[str, str]
@@ -422,10 +433,47 @@ class Http:
             endpoint.url + path,
             data=body,
             headers=headers,
-            timeout=aiohttp.ClientTimeout(total=None, connect=min(CONNECT_SECONDS, seconds * 0.9)),
+            timeout=_connect_timeout(min(CONNECT_SECONDS, seconds * 0.9)),
             allow_redirects=False,
             ssl=self._context() if self._context else True,
         )
+
+
+class _Hedge[T]:
+    """The copies of one attempt. The one that is ``answered`` interrupts the block of ``first``."""
+
+    def __init__(
+        self,
+        start_copy: Callable[[], asyncio.Task[T]],
+        pause: float,
+        later_pauses: Iterator[float],
+        heard_at: Callable[[], float],
+    ) -> None:
+        self.first = timers.Timeout(math.inf)
+        self.answered: asyncio.Task[T] | None = None
+        self._start_copy = start_copy
+        self._pause = pause
+        self._later_pauses = later_pauses
+        self._heard_at = heard_at
+        self._copies: list[asyncio.Task[T]] = []
+        self._timer = timers.Timer(pause, self._after_pause, timers.SILENCE_STEPS)
+
+    def cancel(self) -> None:
+        self._timer.cancel()
+        for copy in self._copies:
+            copy.cancel()
+
+    def _after_pause(self) -> None:
+        if (left := self._heard_at() + self._pause - clock.now()) <= 0:
+            self._copies.append(self._start_copy())
+            self._copies[-1].add_done_callback(self._on_end)
+            left = self._pause = next(self._later_pauses, math.inf)
+        self._timer = timers.Timer(left, self._after_pause, timers.SILENCE_STEPS)
+
+    def _on_end(self, copy: asyncio.Task[T]) -> None:
+        if not copy.cancelled() and settles_a_hedge(copy.exception()):
+            self.answered = self.answered or copy
+            self.first.expire()
 
 
 class Stream[M]:
@@ -461,7 +509,7 @@ class Stream[M]:
                 async with timers.silence(seconds):
                     data = await self._response.content.readany()
             if wait is not None:
-                wait.silent_since = clock.now()
+                wait.silent_since = wait.subject.confirmed_at = clock.now()
             self._ready.extend(self._lines.feed(data) if data else self._lines.end())
             if not data and not self._ready:
                 raise NoAnswer(f"{self._endpoint.url}: the stream ended")
@@ -480,6 +528,11 @@ def _reader[M](reply: type[M], *, streamed: bool = False) -> Read[M]:
     """Return the decoder of a response. ``streamed`` means that it is a stream of one message."""
     decode = only_result if streamed else message
     return lambda endpoint, status, raw: decode(endpoint, status, raw, reply)
+
+
+@lru_cache(maxsize=4)
+def _connect_timeout(seconds: float) -> aiohttp.ClientTimeout:
+    return aiohttp.ClientTimeout(total=None, connect=seconds)
 
 
 def _keep_alive(response: aiohttp.ClientResponse) -> None:

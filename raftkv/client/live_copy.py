@@ -1,24 +1,34 @@
-"""A live copy of a prefix: one read of all its keys, and then a watch from the next revision."""
+"""A live copy of a prefix: one read of all its keys, and then a watch from the next revision.
+
+The read and the watch are one attempt. The start of the watch counts as the read's last response, so
+``ranges`` makes sure that both are from one store. Whatever ends the watch ends the attempt.
+"""
 
 import asyncio
 import math
 from collections.abc import AsyncIterator
-from contextlib import closing, suppress
-from functools import partial
+from contextlib import suppress
 from typing import Self
 
 from raftkv.client import ops, timers
 from raftkv.client.arguments import duration
 from raftkv.client.copy_position import CopyPosition
-from raftkv.client.errors import Compacted, FutureRevision, StoreReplaced
+from raftkv.client.errors import NoAnswer
 from raftkv.client.http import Http
-from raftkv.client.keys import Text
+from raftkv.client.keys import Text, shown
+from raftkv.client.liveness import CHECK_SECONDS, PROBE_SECONDS
+from raftkv.client.position import StreamLost
 from raftkv.client.prefix_state import PrefixState
-from raftkv.client.ranges import read_range
+from raftkv.client.ranges import OVERTAKEN, Reading
+from raftkv.client.retry import MAX_BACKOFF_SECONDS, MIN_ROUND_SECONDS, Outage, backoff
 from raftkv.client.subscription import Subscription
-from raftkv.schema.kv import RangeRequest
+from raftkv.platform import clock
+from raftkv.schema.kv import RangeRequest, RangeResponse
 
 NOT_OPEN = "the live copy has not read its keys yet: write `async with client.live_copy(prefix) as copy:`"
+
+TRUSTED_SECONDS = CHECK_SECONDS + PROBE_SECONDS
+"""A copy whose stream has not been confirmed for longer may be stale, even if its event loop is blocked."""
 
 
 class _Follower:
@@ -29,37 +39,74 @@ class _Follower:
         self.changed = asyncio.Event()
         self._http = http
         self._request = request
+        self._name = f"the live copy of {shown(request.key)}"
+        self._deadline = clock.now() + http.timeout  # until it is open; then it waits through any outage
+        self._outage = Outage(self._name)
+        self._failures = 0
+        self._position: CopyPosition | None = None  # while its stream is followed
+        self._stale_since = 0.0  # while none is
         self.task = http.spawn(self._follow())
         self.task.add_done_callback(lambda _: self.changed.set())
 
+    @property
+    def stale_since(self) -> float | None:
+        """See ``LiveCopy.stale_since``. Any thread may read this."""
+        if (position := self._position) is None:
+            return self._stale_since
+        is_trusted = clock.now() - position.confirmed_at <= TRUSTED_SECONDS and not self.task.cancelling()
+        return None if is_trusted else position.confirmed_at + clock.wall_offset()
+
     async def _follow(self) -> None:
         while not self._http.closed:
-            with suppress(Compacted, FutureRevision, StoreReplaced):
+            try:
                 await self._read_and_watch()
+            except (StreamLost, *OVERTAKEN) as error:
+                pause = backoff(self._failures)
+                if clock.now() + pause + MIN_ROUND_SECONDS >= self._deadline:
+                    raise
+                if self._failures and self._deadline == math.inf:
+                    self._outage.note(error, clock.now())
+                self._failures += 1
+            else:
+                return
+            await timers.sleep(pause)
 
     async def _read_and_watch(self) -> None:
-        """Only the first read is subject to the client's timeout. Later ones wait through any outage."""
-        http, request = self._http, self._request
-        found = await read_range(
-            partial(http.call, seconds=None if self.state is None else math.inf), request
-        )
-        position = CopyPosition(request.key, request.range_end, PrefixState(found.revision, found.kvs))
-        del found  # or its pairs would stay in memory after they have been replaced
-        if (
-            self.state is None
-            or self.state.revision != position.state.revision
-            or self.state != position.state
-        ):
-            self._publish(position.state)
-        with closing(Subscription(http, position, timeout=math.inf)) as changes:
-            async for _ in changes:
-                if position.has_reconnected:
-                    return
-                self._publish(position.state)
+        request = self._request
+        reading = Reading(self._http, self._call, request)
+        found = await reading.read()
+        state = PrefixState(found.revision, found.kvs)
+        position = CopyPosition(self._name, request.key, request.range_end, state)
+        async with Subscription(self._http, position, timeout=self._seconds_left()) as changes:
+            reading.note(position.header)
+            await reading.confirm(found)
+            if self.state is None or self.state.revision != state.revision or self.state != state:
+                self._publish(state)
+            del found, state  # or their pairs would stay in memory after they have been replaced
+            self._position, self._deadline, began_at = position, math.inf, clock.now()
+            self._outage.end(began_at)
+            try:
+                async for _ in changes:
+                    self._publish(position.state)
+            finally:
+                self._stale_since = position.confirmed_at + clock.wall_offset()
+                self._position = None
+                if clock.now() - began_at >= MAX_BACKOFF_SECONDS:
+                    self._failures = 0  # a stream that ends right after it starts gets the backoff
+
+    async def _call(
+        self, path: str, request: RangeRequest, reply: type[RangeResponse], *, repeatable: bool
+    ) -> RangeResponse:
+        call = self._http.begin(self._name, repeatable=repeatable, seconds=self._seconds_left())
+        return await self._http.send(call, path, request, reply)
+
+    def _seconds_left(self) -> float:
+        return max(self._deadline - clock.now(), 0.0)
 
     def _publish(self, state: PrefixState) -> None:
-        self.state = state
-        self.changed.set()
+        if state is not self.state:
+            self.state = state
+            self.changed.set()
 
 
 class LiveCopy:
@@ -69,7 +116,8 @@ class LiveCopy:
     reader skips some. With ``async with``, the keys are read before the block starts. The copy ends with the
     block, with ``close``, with the client, or on garbage collection.
 
-    After a lost connection, it reads all keys again. Permanent errors are raised to its readers.
+    It must open within the client's timeout. After a lost connection, it reads all keys again, however long
+    that takes. Permanent errors are raised to its readers.
     """
 
     def __init__(self, http: Http, prefix: Text) -> None:
@@ -84,7 +132,10 @@ class LiveCopy:
     async def __aenter__(self) -> Self:
         try:
             await self._other_than(None)
-        except BaseException:
+        except BaseException as error:
+            if isinstance(error, (NoAnswer, *OVERTAKEN)):
+                limit = f"the client's timeout of {self._http.timeout:g} s"
+                error.add_note(f"A live copy must read all its keys and start its watch within {limit}.")
             self.close()
             raise
         return self
@@ -109,6 +160,16 @@ class LiveCopy:
         if self._follower is None or (state := self._newest(self._follower)) is None:
             raise RuntimeError(NOT_OPEN)
         return state
+
+    @property
+    def stale_since(self) -> float | None:
+        """None while the copy follows the store, and otherwise the last ``time.time()`` at which it did.
+
+        A connection that falls silent is noticed within 10 seconds. A copy that has ended stays stale.
+        """
+        if self._follower is None or self._follower.state is None:
+            raise RuntimeError(NOT_OPEN)
+        return self._follower.stale_since
 
     async def next(self, timeout: float | None = None) -> PrefixState:  # noqa: ASYNC109 - as for a watch
         """Return the newest state, once it is not the one that this method has returned last.

@@ -63,6 +63,8 @@ class Subject:
     """The id of the member that serves a stream, once a response has named it."""
     is_due = False
     """Whether the last probe that read keys showed that a response should have arrived."""
+    confirmed_at = -math.inf
+    """When a stream's bytes, or a probe, last showed that it works."""
 
     def probe(self) -> "RangeRequest":
         """Return a linearizable read.
@@ -229,17 +231,21 @@ class Monitor:
         pairs = {pair.key: pair for pair in sorted(reply.kvs, key=lambda pair: pair.create_revision)}
         places = {key: place for place, key in enumerate(pairs)}
         member, revision = (reply.header.member_id, reply.header.revision) if reply.header else (0, 0)
+        confirmed = {wait for wait in self.waits.copy() if member and wait.subject.member == member}
         for wait in probe.waits:
             has_received = wait.silent_since > min(wait.due_since, probe.began_at)
             is_alive = has_received or (member != 0 and member == wait.subject.member)
             wait.probed_at = now
             if not probe.reads_keys:
                 probe.is_inconclusive = not is_alive and wait.subject.may_be_due(revision)
+                if not probe.is_inconclusive:
+                    confirmed.add(wait)
                 continue
             wait.place = places.get(wait.subject.key, 0)
             wait.subject.note_probe(pairs, revision)
             if not wait.subject.is_due or is_alive:
                 wait.due_since = math.inf
+                confirmed.add(wait)
             elif wait.due_since == math.inf:
                 wait.due_since = now
             else:
@@ -247,6 +253,9 @@ class Monitor:
                 frozen = wait.subject.member  # 0 if no response has named it
                 others = {other for other in self.waits.copy() if frozen and other.subject.member == frozen}
                 self._end({wait, *others}, silent_since=wait.due_since)
+        for wait in confirmed:
+            if not wait.has_heartbeats:
+                wait.subject.confirmed_at = max(wait.subject.confirmed_at, probe.began_at)
 
     def failed(self, probe: Probe, error: RaftKvError) -> None:
         """End all silent waits if a failed probe shows an outage."""

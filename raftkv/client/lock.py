@@ -5,6 +5,7 @@ Both are held for as long as a lease and its key live. ``raftkv.client.tenure`` 
 
 import asyncio
 import math
+import os
 import warnings
 import weakref
 from collections.abc import Awaitable, Callable
@@ -123,8 +124,9 @@ class Acquisition[H: Held | None]:
         if held is None:
             await lease.release()
         else:
-            guard(lease, self._what, _watch_key(self._leases.http, Claim(held.key, held.revision)))
-            weakref.finalize(held, _warn_if_held, self._what, lease.lost).atexit = False
+            http = self._leases.http
+            guard(lease, self._what, _watch_key(http, Claim(held.key, held.revision)))
+            weakref.finalize(held, _warn_if_held, self._what, lease.lost, http, os.getpid()).atexit = False
         return held
 
     async def __aenter__(self) -> H:
@@ -160,9 +162,12 @@ class Acquisition[H: Held | None]:
         return True
 
 
-def _warn_if_held(what: str, lost: LostEvent) -> None:
-    """Warn about a holder that was dropped. It is not released, since its program may rely on holding it."""
-    if not lost.is_set():
+def _warn_if_held(what: str, lost: LostEvent, http: Http, pid: int) -> None:
+    """Warn about a holder that was dropped. It is not released, since its program may rely on holding it.
+
+    A program cannot release it while the client closes, or in a forked child, so those get no warning.
+    """
+    if not lost.is_set() and http.closes_at == math.inf and pid == os.getpid():
         advice = "keep the result of acquire() and call its release(), or use a with block"
         text = f"nothing refers to {what}, so it stays held until its client closes: {advice}"
         warnings.warn(text, RuntimeWarning, stacklevel=3)

@@ -4,7 +4,7 @@ import asyncio
 import os
 import threading
 from collections.abc import Awaitable, Callable
-from concurrent.futures import CancelledError, Executor, Future
+from concurrent.futures import Executor, Future
 from contextlib import nullcontext
 from selectors import BaseSelector, DefaultSelector
 from typing import Any
@@ -58,6 +58,8 @@ class LoopThread:
     ) -> None:
         self.finished: Future[None] = Future()
         self.finished.set_running_or_notify_cancel()  # so that a waiter cannot cancel it
+        self.on_stop: Callable[[], object] = lambda: None
+        """Called on the thread that begins the shutdown, before any call is refused."""
         self._name = name
         self._cleanup = cleanup
         self._pid = os.getpid()
@@ -89,19 +91,7 @@ class LoopThread:
 
     def submit[T](self, call: Callable[[], Awaitable[T]]) -> Future[T]:
         """Start ``call()`` on the loop. Raises RuntimeError unless ``is_open``."""
-
-        async def tracked() -> T:
-            self._calls.add(asyncio.current_task())
-            try:
-                return await call()
-            finally:
-                self._calls.discard(asyncio.current_task())
-
-        self.refuse_fork()
-        with self._lock:
-            if self._stopping:
-                raise self._closed()
-            return asyncio.run_coroutine_threadsafe(tracked(), self._loop)
+        return self._hand_over(lambda: asyncio.run_coroutine_threadsafe(self._tracked(call), self._loop))
 
     def run[T](
         self, call: Callable[[], Awaitable[T]], undo: Callable[[T], Awaitable[None]] | None = None
@@ -111,26 +101,35 @@ class LoopThread:
         An interrupt such as Ctrl-C cancels the call. If it has already finished, ``undo`` gets the result
         that the caller will never see, for example to release a lock.
         """
-        results: list[T] = []
-        tasks: list[asyncio.Task[Any] | None] = []
+        # The future of ``submit`` would cost more iterations of the loop than this lock.
+        tasks: list[asyncio.Task[T]] = []
+        running = threading.Lock()
+        running.acquire()
 
-        async def recorded() -> T:
-            tasks.append(asyncio.current_task())
-            results.append(await call())
-            return results[0]
+        def start() -> None:
+            tasks.append(asyncio.Task(self._tracked(call), loop=self._loop, eager_start=True))
+            tasks[0].add_done_callback(on_end)
+
+        def on_end(task: asyncio.Task[T]) -> None:
+            if not task.cancelled():
+                task.exception()  # mark it as retrieved, since the caller may have been interrupted
+            running.release()
 
         async def abandon() -> None:
-            if results and undo is not None:
-                await undo(results[0])
-            elif tasks and tasks[0] is not None:
-                tasks[0].cancel()
+            for task in tasks:
+                if not task.done():
+                    task.cancel()
+                elif undo is not None and not task.cancelled() and task.exception() is None:
+                    await undo(task.result())
 
         try:
-            return signals.result(self.submit(recorded))
-        except CancelledError:
+            self._hand_over(lambda: self._loop.call_soon_threadsafe(start))
+            signals.wait(lambda seconds: running.acquire(timeout=-1 if seconds is None else seconds))
+            return tasks[0].result()
+        except asyncio.CancelledError:
             raise self._closed() from None
         except BaseException:
-            self.submit_if_open(abandon)  # runs after the first step of the call, if that was submitted
+            self.submit_if_open(abandon)  # runs after ``start``, if that was submitted
             raise
 
     def submit_if_open(self, call: Callable[[], Awaitable[object]]) -> None:
@@ -145,6 +144,7 @@ class LoopThread:
         if self.is_open:
             with self._lock:
                 if self.is_open:
+                    self.on_stop()
                     self._stopping = True
                     self._loop.call_soon_threadsafe(self._stop_requested.set)
 
@@ -154,6 +154,20 @@ class LoopThread:
             self.stop()
             self._thread.join()
             self.finished.result()
+
+    def _hand_over[T](self, schedule: Callable[[], T]) -> T:
+        self.refuse_fork()
+        with self._lock:
+            if self._stopping:
+                raise self._closed()
+            return schedule()
+
+    async def _tracked[T](self, call: Callable[[], Awaitable[T]]) -> T:
+        self._calls.add(task := asyncio.current_task())
+        try:
+            return await call()
+        finally:
+            self._calls.discard(task)
 
     def _closed(self) -> RuntimeError:
         return RuntimeError(f"the {self._name} is closed")

@@ -97,6 +97,8 @@ def _delete(key: bytes, end: bytes, prev_kv: object) -> RequestOp:
 
 def _checked(options: Mapping[str, object], declared: type) -> dict[str, Any]:
     """Return options as request fields. Raises TypeError for an unknown option or a wrong type."""
+    if not options:
+        return {}
     types = declared.__annotations__
     for name in options:
         if name not in types:

@@ -3,9 +3,8 @@
 from dataclasses import replace
 from operator import attrgetter
 
-from raftkv.client.errors import Compacted, FutureRevision, ResponseTooLarge
+from raftkv.client.errors import ResponseTooLarge
 from raftkv.client.results import Found, found
-from raftkv.errors import RaftKvError
 from raftkv.schema.kv import KeyValue, RangeRequest, RangeResponse, SortOrder, SortTarget
 
 PAGE_KEYS = 10_000
@@ -14,9 +13,6 @@ PAGE_BYTES = 8 << 20
 
 SMALL_PAGE_KEYS = 16
 """Keys in the page after one that was too large. This many values of the default maximum size fit."""
-
-MAX_RESTARTS = 3
-"""A read of the current revision starts again this often if compaction overtakes it, and then raises."""
 
 _SORT_FIELDS: dict[int, str] = {
     SortTarget.KEY: "key",
@@ -44,7 +40,6 @@ class Pages:
         self._size = PAGE_KEYS if self._is_by_key and request.range_end and not request.count_only else 0
         self._first: Found | None = None
         self._kvs: list[KeyValue] = []
-        self._restarts = 0
 
     def request(self) -> RangeRequest:
         """Return the request for the next page."""
@@ -80,13 +75,8 @@ class Pages:
         kvs = [replace(pair, value=b"") for pair in kvs] if whole.keys_only else kvs
         return replace(first, kvs=kvs[: self._limit or None], more=0 < self._limit < len(kvs))
 
-    def after(self, error: RaftKvError) -> None:
-        """Prepare another request after a failed one, or raise the error."""
-        is_overtaken = isinstance(error, Compacted | FutureRevision) and self._request.revision <= 0
-        if isinstance(error, ResponseTooLarge) and self._request.range_end and self._size != 1:
-            self._size = min(self._size // 2, SMALL_PAGE_KEYS) or SMALL_PAGE_KEYS
-        elif is_overtaken and self._restarts < MAX_RESTARTS:
-            self._first, self._kvs = None, []
-            self._restarts += 1
-        else:
+    def after(self, error: ResponseTooLarge) -> None:
+        """Prepare a request for a smaller page, or raise the error if there is none."""
+        if not self._request.range_end or self._size == 1:
             raise error
+        self._size = min(self._size // 2, SMALL_PAGE_KEYS) or SMALL_PAGE_KEYS

@@ -8,7 +8,7 @@ from abc import ABC, abstractmethod
 from dataclasses import dataclass
 from typing import Any
 
-from raftkv.client.classification import PERMISSION_DENIED, Reaction, classify, text_of
+from raftkv.client.classification import PERMISSION_DENIED, Reaction, classify, is_transient, text_of
 from raftkv.client.endpoint import Endpoint, Endpoints
 from raftkv.client.errors import (
     COMPACTED,
@@ -42,15 +42,20 @@ MAX_PROBED_KEYS = 100
 """The probe of a watch reads only this many keys, at the start of its range."""
 
 
+class StreamLost(RaftKvError):
+    """A stream that cannot resume has ended, for a reason that need not end a new one."""
+
+
 class Source[M, T](Subject, ABC):
     """The request and position of a stream at ``path``, whose responses are of the type ``reply``.
 
-    ``name`` describes it in the log.
+    ``name`` describes it in the log. Unless it ``can_resume``, a stream ends with its first connection.
     """
 
     name: str
     path: str
     reply: type[M]
+    can_resume = True
 
     @abstractmethod
     def check(self) -> RangeRequest | None:
@@ -136,6 +141,9 @@ class Resumption[M, T]:
         # Older versions of etcd deny a new watch whose token has only expired.
         was_denied = isinstance(error, WatchCanceled) and text_of(error) == PERMISSION_DENIED
         needs_login = classify(error).reaction is Reaction.LOG_IN or (was_denied and not had_started)
+        if self.established and not self.source.can_resume and (needs_login or is_transient(error)):
+            self._call.leave_endpoint(error)
+            raise StreamLost(str(error)) from error
         if needs_login and not self._has_logged_in_again:
             self._has_logged_in_again = True
             return 0.0
@@ -312,7 +320,7 @@ class Position(Source[WatchResponse, Event]):
         return StoreReplaced(f"the store was restored or replaced: {evidence}; read the keys again")
 
     def _move_past(self, events: list[Event]) -> None:
-        revisions = [event.revision for event in events]
+        revisions = [event.kv.mod_revision for event in events]
         if revisions != sorted(revisions) or revisions[0] < self.next_revision:
             raise WrongAnswer(f"an event of revision {min(revisions)} arrived out of order")
         self.next_revision = revisions[-1] + 1
@@ -325,10 +333,13 @@ class Position(Source[WatchResponse, Event]):
             self.next_revision = max(self.next_revision, revision + 1)
 
 
+_EVENT_TYPES = {kind.value: kind for kind in EventType}
+
+
 def _event(event: wire.Event) -> Event:
-    if event.type not in (EventType.PUT, EventType.DELETE):
+    if (kind := _EVENT_TYPES.get(event.type)) is None:
         raise WrongAnswer(f"an event of the unknown type {event.type}")
-    return Event(EventType(event.type), event.kv or KeyValue(), event.prev_kv)
+    return Event(kind, event.kv or KeyValue(), event.prev_kv)
 
 
 def _end_of(reply: WatchResponse) -> Exception:

@@ -1,21 +1,89 @@
-"""Reads a range with asyncio, by the rules of ``pages``."""
+"""Reads a range with asyncio, by the rules of ``pages``, and makes sure that all of it is from one store.
+
+No response says which store it is from. A restored one may have the same cluster id, and other keys at the
+same revision. But a store cannot be replaced without an interruption. So the responses of a read count as one
+store's if they have the same cluster id and term, and the pool's ``epoch`` has not changed since the first.
+
+Most interruptions are harmless, and some proxies close every connection. So an interrupted read is not given
+up: its keys are read again at the same revision. If the store was replaced at any point, one of the two
+passes is entirely from one store. If they are equal, the result is therefore right.
+
+Two running clusters with one id, behind one address at the same time, look like members of one cluster.
+"""
 
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 
+from raftkv.client.errors import Compacted, FutureRevision, ResponseTooLarge, StoreReplaced
+from raftkv.client.http import Http, epoch_of_request
 from raftkv.client.pages import Pages
 from raftkv.client.results import Found
-from raftkv.errors import RaftKvError
-from raftkv.schema.kv import RangeRequest, RangeResponse
+from raftkv.schema.kv import RangeRequest, RangeResponse, ResponseHeader
+
+MAX_RESTARTS = 3
+"""A read starts again this often if a compaction or a restore overtakes it, and then raises."""
+
+OVERTAKEN = (Compacted, FutureRevision, StoreReplaced)
+"""The errors after which a new read of the current revision can succeed."""
 
 
-async def read_range(call: Callable[..., Awaitable[RangeResponse]], request: RangeRequest) -> Found:
-    """Read a whole range. ``call`` sends the request for each page, as ``Http.call`` does."""
-    pages = Pages(request)
+class Reading:
+    """One attempt to read a range. ``call`` sends the request for each page, as ``Http.call`` does."""
+
+    def __init__(
+        self, http: Http, call: Callable[..., Awaitable[RangeResponse]], request: RangeRequest
+    ) -> None:
+        self._http = http
+        self._call = call
+        self._request = request
+        self._first: ResponseHeader | None = None
+        self._epoch: object = None
+        self._has_several_responses = self._has_several_terms = False
+
+    async def read(self, revision: int = 0) -> Found:
+        """Read all pages. The result may mix two stores until it has passed ``confirm``."""
+        pages = Pages(replace(self._request, revision=revision) if revision else self._request)
+        while True:
+            try:
+                page = await self._call("/v3/kv/range", pages.request(), RangeResponse, repeatable=True)
+            except ResponseTooLarge as error:
+                pages.after(error)
+            else:
+                self.note(page.header or ResponseHeader())
+                if (whole := pages.take(page)) is not None:
+                    return whole
+
+    def note(self, header: ResponseHeader) -> None:
+        """Record a response that must be from the same store as the others. Raises StoreReplaced."""
+        if (first := self._first) is None:
+            self._first, self._epoch = header, epoch_of_request.get()
+            return
+        if header.cluster_id != first.cluster_id:
+            clusters = f"cluster {first.cluster_id:x}, and went on in {header.cluster_id:x}"
+            raise StoreReplaced(f"a read began in {clusters}; check that all endpoints lead to one cluster")
+        self._has_several_responses = True
+        self._has_several_terms |= header.raft_term != first.raft_term
+
+    async def confirm(self, found: Found) -> None:
+        """Read the keys again if the responses so far were interrupted. Raises one of ``OVERTAKEN``."""
+        if self._has_several_responses and (self._has_several_terms or self._epoch is not self._http.epoch):
+            revision = self._request.revision if self._request.revision > 0 else found.revision
+            again = await self.read(revision)
+            if (again.kvs, again.count, again.more) != (found.kvs, found.count, found.more):
+                raise StoreReplaced("the store was restored or replaced during a read; read the keys again")
+
+
+async def read_range(http: Http, request: RangeRequest) -> Found:
+    """Read a whole range from one store."""
+    restarts = 0
     while True:
+        reading = Reading(http, http.call, request)
         try:
-            page = await call("/v3/kv/range", pages.request(), RangeResponse, repeatable=True)
-        except RaftKvError as error:
-            pages.after(error)
+            await reading.confirm(found := await reading.read())
+        except OVERTAKEN as error:
+            is_revision_missing = request.revision > 0 and not isinstance(error, StoreReplaced)
+            if is_revision_missing or restarts == MAX_RESTARTS:
+                raise
+            restarts += 1
         else:
-            if (whole := pages.take(page)) is not None:
-                return whole
+            return found

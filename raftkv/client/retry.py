@@ -129,6 +129,11 @@ class Call:
         """The endpoint for the next attempt."""
         return self._endpoints.all[self._index]
 
+    @property
+    def is_hedged(self) -> bool:
+        """Whether an attempt may have ``hedges``."""
+        return self._repeatable and len(self._endpoints.all) == 1
+
     def reset(self, deadline: float, rounds: int | None = None) -> None:
         """Forget past failures and set new limits, after the endpoint has responded."""
         self._max_rounds = rounds
@@ -162,7 +167,7 @@ class Call:
         A single address may lead to several members, of which one is frozen, or to one that is only slow. So
         an idempotent attempt goes on while its copies use other connections, and the first response counts.
         """
-        if self._repeatable and len(self._endpoints.all) == 1:
+        if self.is_hedged:
             for longest in MAX_HEDGE_SECONDS:
                 pause = min(seconds / 2, longest)
                 if pause < MIN_HEDGE_SECONDS:
@@ -174,6 +179,13 @@ class Call:
         """Record that the endpoint has responded."""
         self._outage.end(now)
 
+    def leave_endpoint(self, failure: RaftKvError) -> None:
+        """Make later calls avoid the endpoint that has failed, and after an outage its connections too."""
+        self._endpoints.skip(self._index)
+        if classify(failure).is_outage:
+            for suspect in tuple(self._endpoints.suspicions):
+                suspect(self.endpoint)
+
     def after(self, failure: RaftKvError, now: float) -> float:
         """Record a failed attempt, and return the seconds to wait before the next one.
 
@@ -181,10 +193,7 @@ class Call:
         permanent or the deadline has passed.
         """
         endpoints, transient = self._endpoints, is_transient(failure)
-        endpoints.skip(self._index)
-        if classify(failure).is_outage:
-            for suspect in tuple(endpoints.suspicions):
-                suspect(self.endpoint)
+        self.leave_endpoint(failure)
         if effect_of(failure) is Effect.IN_DOUBT and not self._repeatable:
             raise OutcomeUnknown(f"{failure}; the write may have happened") from failure
         self._failures.append(failure)

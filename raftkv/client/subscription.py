@@ -29,19 +29,18 @@ MAX_LATE_READS = 16
 class _Receiver[M, T]:
     """A task that opens, reads and resumes a stream, whenever and however often its items are read.
 
-    ``items`` and ``unread`` are those of the ``Subscription``. ``progress`` is set when there are more of
-    them, when the stream is established, and when the task ends.
+    ``unread`` is that of the ``Subscription``. ``progress`` is set when it has more items, when the stream is
+    established, and when the task ends.
     """
 
     def __init__(
-        self, http: Http, source: Source[M, T], items: deque[T], unread: deque[list[T]], timeout: float
+        self, http: Http, source: Source[M, T], unread: deque[tuple[T, bool]], timeout: float
     ) -> None:
         self.resumption = Resumption(source, http.endpoints, clock.now() + timeout)
         self.progress = asyncio.Event()
         self.has_room = asyncio.Event()
         self.wait = Wait(source)  # that of the current connection
         self._http = http
-        self._items = items
         self._unread = unread
         self.task = http.spawn(self._follow())
         self.task.add_done_callback(lambda _: self.progress.set())
@@ -49,7 +48,7 @@ class _Receiver[M, T]:
     @property
     def is_full(self) -> bool:
         """Whether the next response has to wait for the reader."""
-        return len(self._items) + sum(map(len, self._unread)) >= MAX_UNREAD_ITEMS
+        return len(self._unread) >= MAX_UNREAD_ITEMS
 
     async def _follow(self) -> None:
         while True:
@@ -82,7 +81,7 @@ class _Receiver[M, T]:
 
     def _take(self, reply: M) -> None:
         if items := self.resumption.take(reply, clock.now()):
-            self._unread.append(items)
+            self._unread.extend([(item, place == 0) for place, item in enumerate(items)])
         self.progress.set()
 
     async def _verify_before_opening(self) -> None:
@@ -113,8 +112,7 @@ class Subscription[M, T]:
         self._timeout = timeout
         self._source = source
         self._receiver: _Receiver[M, T] | None = None
-        self._items: deque[T] = deque()  # the rest of the response that is being read
-        self._unread: deque[list[T]] = deque()  # the later responses
+        self._unread: deque[tuple[T, bool]] = deque()  # each item, and whether it begins a response
         self._closed = False
 
     async def __aenter__(self) -> Self:
@@ -136,17 +134,14 @@ class Subscription[M, T]:
         return self
 
     async def __anext__(self) -> T:
-        while not self._items:
+        while (item := self._take_arrived()) is None:
             if self._closed or self._http.closed:
                 raise StopAsyncIteration
+            self._make_room()
             receiver = self._receiving()
-            if self._unread:
-                self._items.extend(self._unread.popleft())
-            else:
+            if not self._unread:  # an eager task may have received something already
                 await self._await_progress(receiver)
-        item = self._items.popleft()
-        if self._receiver is not None and not self._receiver.is_full:
-            self._receiver.has_room.set()
+        self._make_room()
         return item
 
     async def next(self, timeout: float | None = None) -> T:  # noqa: ASYNC109 - as in the blocking client
@@ -157,7 +152,7 @@ class Subscription[M, T]:
                 return await anext(self)
         # The responses for a reader that has fallen behind have arrived, but still wait in the socket.
         for _ in range(MAX_LATE_READS):
-            if self._items or self._unread:
+            if self._unread:
                 return await anext(self)
             if self._silent_since() == silent_since:
                 break
@@ -168,12 +163,28 @@ class Subscription[M, T]:
 
     def unread(self, item: T) -> None:
         """Put an item back, so that it is returned next."""
-        self._items.appendleft(item)
+        self._unread.appendleft((item, False))
 
     def close(self) -> None:
         """End the stream. The rest of the response that is being read is still returned."""
         self._closed = True
         self._stop()
+
+    def _take_arrived(self) -> T | None:
+        """Return the next item if it has arrived, or else None.
+
+        Any thread may call this. It does not wake a receiver that waits for room; ``__anext__`` does.
+        """
+        try:
+            if (self._closed or self._http.closed) and self._unread[0][1]:
+                return None
+            return self._unread.popleft()[0]
+        except IndexError:
+            return None
+
+    def _make_room(self) -> None:
+        if self._receiver is not None and not self._receiver.is_full:
+            self._receiver.has_room.set()
 
     def _silent_since(self) -> float:
         return math.inf if self._receiver is None else self._receiver.wait.silent_since
@@ -181,7 +192,7 @@ class Subscription[M, T]:
     def _receiving(self) -> _Receiver[M, T]:
         if self._receiver is None or self._receiver.task.cancelled():  # the client may have been reopened
             timeout = self._http.timeout if self._timeout is None else self._timeout
-            self._receiver = _Receiver(self._http, self._source, self._items, self._unread, timeout)
+            self._receiver = _Receiver(self._http, self._source, self._unread, timeout)
         return self._receiver
 
     async def _await_progress(self, receiver: _Receiver[M, T]) -> None:

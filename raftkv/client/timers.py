@@ -8,13 +8,28 @@ import math
 import threading
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
+from contextvars import Context, copy_context
 from typing import Any, Self
+from weakref import WeakValueDictionary
 
 from raftkv.client.tenure import SUSPEND_CHECK_SECONDS
 from raftkv.platform import clock
 
 SILENCE_STEPS = 8
 """The ``steps`` of a timer that waits for bytes. A new connection needs about as many loop iterations."""
+
+DEFER_SECONDS = 0.1
+"""A longer timer is given to the loop only after up to this long, together with all others of that time.
+
+Each request has several timers, and nearly all are cancelled before then. The loop's own are slow.
+"""
+
+
+class _Batch(dict["Timer", tuple[float, Context]]):
+    """The deferred timers of a loop, each with the loop's time at which it is due, and its context."""
+
+
+_batches: WeakValueDictionary[int, _Batch] = WeakValueDictionary()  # by the id of the loop, which owns it
 
 
 class Timer:
@@ -27,7 +42,9 @@ class Timer:
     def __init__(self, seconds: float, callback: Callable[[], object], steps: int = 0) -> None:
         self._loop = asyncio.get_running_loop()
         self._callback: Callable[[], object] | None = callback
-        self._later_steps = [seconds / 2 / steps] * steps if steps else []
+        self._steps_left = steps
+        self._step_seconds = steps and seconds / 2 / steps
+        self._batch: _Batch | None = None
         self._pending: asyncio.TimerHandle | threading.Timer | None = None
         if seconds != math.inf:
             self._start(seconds / 2 if steps else seconds)
@@ -35,6 +52,8 @@ class Timer:
     def cancel(self) -> None:
         """Prevent the call, unless it has been made."""
         self._callback = None
+        if self._batch is not None:
+            self._batch.pop(self, None)
         if self._pending is not None:
             self._pending.cancel()
             self._pending = None
@@ -48,8 +67,20 @@ class Timer:
             self._pending = threading.Timer(min(seconds, threading.TIMEOUT_MAX), self._wake_loop)
             self._pending.daemon = True
             self._pending.start()
-        else:
+        elif seconds <= DEFER_SECONDS:
             self._pending = self._loop.call_later(seconds, self._fire)
+        else:
+            if (batch := _batches.get(id(self._loop))) is None:
+                batch = _batches[id(self._loop)] = _Batch()
+                self._loop.call_later(DEFER_SECONDS, self._schedule, batch)
+            batch[self] = self._loop.time() + seconds, copy_context()
+            self._batch = batch
+
+    def _schedule(self, batch: _Batch) -> None:
+        del _batches[id(self._loop)]
+        while batch:
+            timer, (when, context) = batch.popitem()
+            timer._pending = self._loop.call_at(when, timer._fire, context=context)  # noqa: SLF001
 
     def _wake_loop(self) -> None:
         with suppress(RuntimeError):  # the loop is closed
@@ -60,8 +91,9 @@ class Timer:
             return
         if self._is_loop_frozen() and (left := self._due - clock.monotonic()) > 0:
             self._start(left)  # the loop's clock has jumped to the frozen date
-        elif self._later_steps:
-            self._start(self._later_steps.pop())
+        elif self._steps_left:
+            self._steps_left -= 1
+            self._start(self._step_seconds)
         else:
             self._callback()
 
@@ -79,7 +111,7 @@ class Timeout:
         self._task = asyncio.current_task()
         assert self._task is not None, "a timeout needs a task"
         self._earlier_cancellations = self._task.cancelling()
-        self._timer = Timer(self._seconds, self.expire, self._steps)
+        self._timer = None if self._seconds == math.inf else Timer(self._seconds, self.expire, self._steps)
         return self
 
     async def __aexit__(
@@ -87,14 +119,16 @@ class Timeout:
     ) -> None:
         task, self._task = self._task, None
         assert task is not None, "the block was entered"
-        self._timer.cancel()
+        if self._timer is not None:
+            self._timer.cancel()
         is_only_cause = self.has_expired and task.uncancel() <= self._earlier_cancellations
         if is_only_cause and isinstance(error, asyncio.CancelledError):
             raise TimeoutError from error
 
     def restart(self, seconds: float) -> None:
         """Give the block ``seconds`` from now."""
-        self._timer.cancel()
+        if self._timer is not None:
+            self._timer.cancel()
         self._timer = Timer(seconds, self.expire, self._steps)
 
     def expire(self) -> None:

@@ -1,5 +1,7 @@
 """Watches, which deliver every change of a key range in order and exactly once."""
 
+from contextlib import suppress
+
 from raftkv.client.http import Http
 from raftkv.client.position import Event, Position
 from raftkv.client.subscription import Subscription
@@ -22,5 +24,6 @@ class Watch(Subscription[WatchResponse, Event]):
         In the middle of a transaction's events it is that transaction's revision, so the events already read
         would repeat.
         """
-        unread = self._items or (self._unread[0] if self._unread else None)
-        return unread[0].revision if unread else self._position.next_revision
+        with suppress(IndexError):  # another thread may take the last event at any time
+            return self._unread[0][0].revision
+        return self._position.next_revision

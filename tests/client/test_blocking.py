@@ -7,11 +7,15 @@ import signal
 import subprocess
 import sys
 import threading
+import warnings
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from random import Random
+from unittest.mock import patch
 
 import pytest
 
-from raftkv.client import BlockingClient, OutcomeUnknown, Tls
+from raftkv.client import BlockingClient, OutcomeUnknown, Tls, ops
 from raftkv.client.loop_thread import LoopThread
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.processes import wait_until
@@ -70,6 +74,82 @@ def test_threads_that_share_a_watch_get_each_event_once(client, name):
         reads = [pool.submit(watch.next, SECONDS) for _ in range(12)]
         revisions = [client.put(name).revision for _ in reads]
         assert sorted(read.result().revision for read in reads) == revisions
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_threads_and_polls_get_each_event_of_a_backlog_once_and_in_order(client, name, seed):
+    def read(timeout):
+        taken = []
+        while not is_complete.is_set():
+            with suppress(TimeoutError, StopIteration):
+                taken.append(watch.next(timeout))
+                seen.append(taken[-1].key)
+        return [event.key for event in taken]
+
+    random, keys, seen, is_complete = Random(seed), [], [], threading.Event()
+    with client.watch(name, prefix=True) as watch, ThreadPoolExecutor(3) as pool:
+        for round_ in range(40):
+            if round_ == 20:
+                readers = [pool.submit(read, timeout) for timeout in random.sample([None, 0, 0.01], seed + 1)]
+            batch = [f"{name}{len(keys) + n:05}".encode() for n in range(random.choice((1, 1, 15, 16, 100)))]
+            client.txn().then(*map(ops.put, batch)).commit()
+            keys += batch
+        wait_until(lambda: len(seen) >= len(keys), SECONDS)
+        is_complete.set()
+        watch.close()
+    assert sorted(seen) == keys
+    assert all(reader.result() == sorted(reader.result()) for reader in readers)
+
+
+def test_events_that_have_arrived_need_no_call_on_the_loop_and_close_keeps_a_transaction_whole(client, name):
+    with client.watch(name, prefix=True) as watch:
+        first, second = (client.txn().then(ops.put(name + "a"), ops.put(name + "b")).commit() for _ in "12")
+        assert wait_until(lambda: len(watch._watch._unread) == 4, SECONDS)
+        with pytest.raises(TypeError, match="timeout"):
+            watch.next("soon")
+        with patch.object(LoopThread, "run", side_effect=AssertionError):
+            assert next(watch).revision == first.revision
+    assert [event.revision for event in watch] == [first.revision]
+    assert watch.next_revision == second.revision
+
+
+def test_an_event_that_an_interrupt_discards_comes_before_those_that_have_arrived(url, client, name):
+    def interrupted(until):
+        with patch.object(signals, "wait", wait):
+            writer.txn().then(ops.put(name + "a"), ops.put(name + "b")).commit()
+        wait(until)
+        client._session.thread.submit(hold_up_the_loop)
+        raise KeyboardInterrupt
+
+    def resumed(until):
+        may_go_on.set()
+        wait(until)
+
+    async def hold_up_the_loop():
+        may_go_on.wait(SECONDS)
+
+    wait, may_go_on = signals.wait, threading.Event()
+    with BlockingClient(url) as writer, client.watch(name, prefix=True) as watch:
+        with patch.object(signals, "wait", interrupted), pytest.raises(KeyboardInterrupt):
+            next(watch)
+        with patch.object(signals, "wait", resumed):
+            assert [watch.next(SECONDS).key[-1:] for _ in range(2)] == [b"a", b"b"]
+
+
+def test_a_block_that_ends_while_its_client_closes_gets_no_warning(url, name):
+    client, may_go_on = BlockingClient(url), threading.Event()
+
+    async def hold_up_the_loop():
+        may_go_on.wait(SECONDS)
+
+    with warnings.catch_warnings(record=True, action="always") as caught:
+        with client.lock(name):
+            client._session.thread.submit(hold_up_the_loop)
+            client._session.thread.stop()
+        gc.collect()
+        may_go_on.set()
+        client.close()
+    assert [str(one.message) for one in caught if one.category is RuntimeWarning] == []
 
 
 async def test_it_works_inside_a_running_event_loop(url, name):
@@ -148,18 +228,18 @@ def test_ctrl_c_during_a_lock_wait_leaves_the_queue(client, name):
 
 
 def test_result_that_an_interrupt_discards_is_undone(monkeypatch):
-    result, undone = signals.result, []
+    wait, undone = signals.wait, []
 
-    def interrupted(future):
-        result(future)
+    def interrupted(until):
+        wait(until)
         raise KeyboardInterrupt
 
     async def undo(value):
         undone.append(value)
 
     thread = LoopThread("test", lambda: asyncio.sleep(0))
-    with monkeypatch.context() as patch:
-        patch.setattr(signals, "result", interrupted)
+    with monkeypatch.context() as patched:
+        patched.setattr(signals, "wait", interrupted)
         with pytest.raises(KeyboardInterrupt):
             thread.run(lambda: asyncio.sleep(0, "lock"), undo)
     thread.close()
@@ -185,13 +265,16 @@ def test_failed_constructor_leaves_no_thread():
 
 
 FORKS_AND_EXITS = """
-import os, sys
+import gc, os, sys
 from raftkv.client import BlockingClient
 
 client = BlockingClient(sys.argv[1])
 watch, lease, copy = client.watch("fork"), client.lease(60), client.live_copy("fork")
-if (child := os.fork()) == 0:
-    for use in (lease.time_to_live, lambda: copy.state):
+with client.lock("forks"):
+    child = os.fork()
+if child == 0:
+    gc.collect()
+    for use in (lease.time_to_live, lambda: copy.state, lambda: copy.stale_since, watch.next):
         try:
             use()
         except RuntimeError as error:
@@ -211,6 +294,6 @@ def test_forked_child_can_use_the_client_but_not_its_leases_and_unclosed_clients
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
     assert (done.returncode, done.stderr) == (0, "")
     assert done.stdout.splitlines() == [
-        *["the client was created before a fork: create one in each process"] * 2,
+        *["the client was created before a fork: create one in each process"] * 4,
         "b'after the child' b'wrote'",
     ]

@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import shutil
+import time
 from contextlib import AsyncExitStack
 from random import Random
 
@@ -10,7 +11,6 @@ import pytest
 
 from raftkv.client import Client, EventType, KeyValue, PrefixState, Refused, Unreachable, ops, prefix_state
 from raftkv.client.position import Event
-from raftkv.client.ranges import read_range
 from raftkv.lab.cluster import free_ports
 from raftkv.server import EmbeddedMember
 from tests.client.relays import SECONDS, PausableRelay
@@ -61,8 +61,10 @@ async def test_a_copy_needs_no_reader_and_a_slow_one_gets_the_newest_state(clien
 
 @pytest.mark.parametrize("closes", ["copy", "client"])
 async def test_closing_ends_the_loop_and_keeps_the_last_state(closes, connect, urls, name):
+    opened_at = time.time()
     async with connect(urls) as client, client.live_copy(name) as copy:
         last = await copy.next()
+        assert copy.stale_since is None
         states = aiter(copy)
         await anext(states)
         waiting = asyncio.ensure_future(anext(states, None))
@@ -72,6 +74,7 @@ async def test_closing_ends_the_loop_and_keeps_the_last_state(closes, connect, u
         else:
             await client.close()
         assert (await asyncio.wait_for(waiting, SECONDS), copy.state) == (None, last)
+        assert opened_at <= copy.stale_since <= time.time()
 
 
 async def test_the_first_read_is_subject_to_the_timeout():
@@ -80,26 +83,22 @@ async def test_the_first_read_is_subject_to_the_timeout():
         copy = client.live_copy("")
         with pytest.raises(RuntimeError, match="async with"):
             _ = copy.state
+        with pytest.raises(RuntimeError, match="async with"):
+            _ = copy.stale_since
         with pytest.raises(Unreachable):
             await copy.__aenter__()
 
 
-async def test_later_reads_wait_through_an_outage_that_outlasts_the_timeout(follow, monkeypatch):
-    async def read_in_an_outage(call, request):
-        relay.cut()
-        reading = asyncio.ensure_future(read_range(call, request))
-        await until(lambda: reading.done() or relay.refused >= 3)
-        relay.is_cut = False
-        return await reading
-
+async def test_later_reads_wait_through_an_outage_that_outlasts_the_timeout(follow):
     site, relay, copy = await follow()
-    relay.cut()
     copy._http.timeout = 1e-6
+    relay.cut()
     await site.commit(ops.put("app/a"))
-    await site.compact()
-    monkeypatch.setattr("raftkv.client.live_copy.read_range", read_in_an_outage)
+    await until(lambda: relay.refused >= 3)
+    assert copy.stale_since <= time.time()
     relay.is_cut = False
     await caught_up(copy, site)
+    assert copy.stale_since is None
 
 
 async def test_a_permanent_error_reaches_every_reader(monkeypatch):
@@ -114,6 +113,7 @@ async def test_a_permanent_error_reaches_every_reader(monkeypatch):
             await copy.next(SECONDS)
         with pytest.raises(Refused):
             _ = copy.state
+        assert copy.stale_since is not None
 
 
 async def test_a_copy_that_is_garbage_stops():

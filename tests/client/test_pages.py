@@ -4,7 +4,7 @@ from itertools import product
 
 import pytest
 
-from raftkv.client import Compacted, ResponseTooLarge, http, ops, pages
+from raftkv.client import ResponseTooLarge, http, ops, pages
 from raftkv.schema.kv import RangeResponse, ResponseHeader, SortOrder, SortTarget
 
 KEYS = 12
@@ -53,13 +53,3 @@ async def test_later_pages_ignore_later_writes(client, filled, monkeypatch):
         found = reader.take(RangeResponse(header, page.kvs, page.more, page.count))
         await client.delete_prefix(filled)
     assert found == before
-
-
-def test_compaction_restarts_only_a_read_of_the_current_revision():
-    compacted = Compacted(400, 11, "compacted")
-    reader = pages.Pages(ops.get_prefix("k").request_range)
-    for _ in range(pages.MAX_RESTARTS):
-        reader.after(compacted)
-    for final in (reader, pages.Pages(ops.get_prefix("k", revision=3).request_range)):
-        with pytest.raises(Compacted):
-            final.after(compacted)
