@@ -1,4 +1,4 @@
-"""Smoke tests for bench/rpc.py and bench/start.py. They leave out the workloads that need h2load."""
+"""Smoke tests for rpc.py, start.py and clients.py in bench/, without h2load and other clients."""
 
 import json
 import subprocess
@@ -36,6 +36,11 @@ def test_the_selected_workloads_are_measured_on_both_systems(tmp_path):
     for name, loads in measured.items():
         assert f"| {name} |" in table
         assert all(min(loads[system][0].values()) > 0 for system in ("etcd", "raftkv"))
+
+
+def test_both_clients_run_each_row_beside_a_baseline(tmp_path):
+    table = output_of("clients.py", "--baseline", ROOT, folder=tmp_path)
+    assert table.count("| Client |") == table.count("| BlockingClient |") == 9
 
 
 def test_a_member_and_the_commands_are_started_beside_a_baseline(tmp_path):
