@@ -107,13 +107,8 @@ class LoopThread:
         running.acquire()
 
         def start() -> None:
-            tasks.append(asyncio.Task(self._tracked(call), loop=self._loop, eager_start=True))
-            tasks[0].add_done_callback(on_end)
-
-        def on_end(task: asyncio.Task[T]) -> None:
-            if not task.cancelled():
-                task.exception()  # mark it as retrieved, since the caller may have been interrupted
-            running.release()
+            tasks.append(self._start(call))
+            tasks[0].add_done_callback(lambda _: running.release())
 
         async def abandon() -> None:
             for task in tasks:
@@ -133,11 +128,11 @@ class LoopThread:
             raise
 
     def submit_if_open(self, call: Callable[[], Awaitable[object]]) -> None:
-        """Start ``call()`` without waiting for it, or do nothing if the loop is stopping."""
+        """Start ``call()`` without waiting for it, before any later ``run``. Does nothing after ``stop``."""
         if self.is_open:  # checked first because a forked child may have inherited a held lock
             with self._lock:
                 if self.is_open:
-                    self.submit(call)
+                    self._loop.call_soon_threadsafe(self._start, call)
 
     def stop(self) -> None:
         """Begin the shutdown without waiting for it. Idempotent."""
@@ -161,6 +156,12 @@ class LoopThread:
             if self._stopping:
                 raise self._closed()
             return schedule()
+
+    def _start[T](self, call: Callable[[], Awaitable[T]]) -> asyncio.Task[T]:
+        task = asyncio.Task(self._tracked(call), loop=self._loop, eager_start=True)
+        # Mark an error as retrieved, since nobody may be waiting for it.
+        task.add_done_callback(lambda done: done.cancelled() or done.exception())
+        return task
 
     async def _tracked[T](self, call: Callable[[], Awaitable[T]]) -> T:
         self._calls.add(task := asyncio.current_task())

@@ -118,7 +118,7 @@ def test_an_event_that_an_interrupt_discards_comes_before_those_that_have_arrive
         with patch.object(signals, "wait", wait):
             writer.txn().then(ops.put(name + "a"), ops.put(name + "b")).commit()
         wait(until)
-        client._session.thread.submit(hold_up_the_loop)
+        client._session.thread.submit_if_open(hold_up_the_loop)
         raise KeyboardInterrupt
 
     def resumed(until):
@@ -144,7 +144,7 @@ def test_a_block_that_ends_while_its_client_closes_gets_no_warning(url, name):
 
     with warnings.catch_warnings(record=True, action="always") as caught:
         with client.lock(name):
-            client._session.thread.submit(hold_up_the_loop)
+            client._session.thread.submit_if_open(hold_up_the_loop)
             client._session.thread.stop()
         gc.collect()
         may_go_on.set()
