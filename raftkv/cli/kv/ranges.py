@@ -5,6 +5,7 @@ from typing import Any, NamedTuple
 
 from raftkv.cli.encoding import KeyValue, from_base64, revision_of, to_base64
 from raftkv.client import SyncClient, WrongAnswer
+from raftkv.client.errors import StoreReplaced
 
 PAGE_KEYS = 1000
 """Keys per page. The limit shrinks if large values make a response too long."""
@@ -22,7 +23,33 @@ class Page(NamedTuple):
 
 
 def responses(client: SyncClient, request: dict[str, Any]) -> Iterator[dict[str, Any]]:
-    """Send a RangeRequest in pages at one revision, and yield the response to each."""
+    """Send a RangeRequest in pages at one revision, and yield the response to each. Raises StoreReplaced.
+
+    A restored store may have other keys at that revision. A new term may mean a restore or only an election,
+    so the earlier pages are then read again, and compared.
+    """
+    previous: dict[str, Any] = {}
+    revision, count, checksum = request["revision"], 0, 0
+    for response in _unchecked_responses(client, request):
+        header = response.get("header", {})
+        is_same_store = not count or header.get("cluster_id") == previous.get("cluster_id")
+        if count and is_same_store and header.get("raft_term") != previous.get("raft_term"):
+            again = _unchecked_responses(client, {**request, "revision": revision, "limit": count})
+            is_same_store = sum(map(_checksum, again)) == checksum
+        if not is_same_store:
+            raise StoreReplaced("the store was restored or replaced during the read; run the command again")
+        yield response
+        previous, revision = header, revision if revision > 0 else revision_of(response)
+        if response.get("more"):
+            count, checksum = count + len(response.get("kvs", [])), checksum + _checksum(response)
+
+
+def _checksum(response: dict[str, Any]) -> int:
+    """Return a sum over the pairs, which does not depend on where the pages end."""
+    return sum(hash(frozenset(pair.items())) for pair in response.get("kvs", []))
+
+
+def _unchecked_responses(client: SyncClient, request: dict[str, Any]) -> Iterator[dict[str, Any]]:
     request, page_keys = dict(request), PAGE_KEYS
     limit, count = request.get("limit", 0), 0
     while True:
