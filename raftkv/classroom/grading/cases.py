@@ -84,7 +84,7 @@ def missing_warnings(grades: Sequence[Grade], *, is_canvas: bool, all_are_due: b
         elif missing and student.unclaimed:
             yield (
                 f"{student.id} has no grade for {_exercises(missing)}, which may be in: "
-                f"{listed(student.unclaimed)}; put the answer in its place, or use --decisions"
+                f"{listed(student.unclaimed)}; rename the answer there, or use --decisions"
             )
         elif missing and not missing[0].is_undecided:
             counted.append(f"{student.id} ({_exercises(missing)})")

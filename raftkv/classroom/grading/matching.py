@@ -98,11 +98,15 @@ class RosterIndex:
                     problem = f"it matches {student}, but so does {listed(as_good)}; merge or rename them"
                     matches[owner] = match._replace(problem=problem)
 
-        # An owner without a match may be a misspelling of a student without a submission. Suggest that one.
+        # An owner without a match may be a student's second directory, such as anna-late, or a misspelling of
+        # a student without a submission.
         absent = self._rows.keys() - {student for student, _ in rivals}
         for owner in [owner for owner, match in matches.items() if match.problem == NO_MATCH]:
-            for close in get_close_matches(owner.name.casefold(), absent, n=1, cutoff=0.75):
-                matches[owner] = Match([], By.NAME, f"{NO_MATCH} (the closest is {close})")
+            words = [] if owner.system else re.findall(r"[^\W\d_]{2,}", owner.name)
+            named = [row.id for word in words for row in self.find(word)]
+            for close in named[:1] or get_close_matches(owner.name.casefold(), absent, n=1, cutoff=0.75):
+                rows = [self._rows[student] for student in named or [close]]
+                matches[owner] = Match(rows, By.NAME, f"{NO_MATCH} (the closest is {close})")
         return matches
 
     def _match(self, owner: Owner) -> Match:

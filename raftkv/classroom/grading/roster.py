@@ -31,6 +31,9 @@ WORK = (".py", ".py.txt", ".ipynb", ".rar", ".7z", ".tar", ".gz", ".tgz", ".bz2"
 TEMPLATE_FILE = re.compile(r"(.*/)?(README(\.md|\.rst|\.txt)?|ex\d\d_\w+\.md)", re.I)
 """Path of a file that a kit's template repository has beside the stubs."""
 
+ONLINE_TEXT = re.compile(r"(^onlinetext|_text)\.html$")
+"""The file in which Moodle or Canvas gives the text that a student has pasted."""
+
 SUBMITTED = re.compile(r"Submitted|Zur Bewertung abgegeben|Remis|Enviado")
 """The start of a status in Moodle's worksheet, in the languages of its headers."""
 
@@ -155,7 +158,10 @@ def _student(row: Row, folder: Path, files: Sequence[Handed], rivals: Sequence[s
     if all(choice.is_stub for choice in answers.values()):
         unclaimed = [path for path in other_files(files) if not TEMPLATE_FILE.fullmatch(path)]
     else:
-        unclaimed = list(other_files(file for file in files if _may_hold_answer(file.upload)))
+        missing = [one for one in lessons().values() if answers.get(one.number, Choice(is_stub=True)).is_stub]
+        unclaimed = list(
+            other_files(one for one in files if _may_hold_answer(one.upload) or _may_be_one_of(missing, one))
+        )
     unclaimed += rivals
     if not (files or rivals) and SUBMITTED.match(status):
         unclaimed.append("a submission that Moodle's worksheet lists, and the download lacks")
@@ -165,6 +171,17 @@ def _student(row: Row, folder: Path, files: Sequence[Handed], rivals: Sequence[s
 
 def _may_hold_answer(upload: Upload) -> bool:
     return upload.exercise is not None or bool(upload.problem) or upload.path.lower().endswith(WORK)
+
+
+def _may_be_one_of(missing: Sequence[Lesson], file: Handed) -> bool:
+    """Return whether a file of any type has the number or the title of one of these exercises in its name."""
+    name = file.name.rpartition("/")[2].lower()
+    if TEMPLATE_FILE.fullmatch(name):
+        return False
+    numbers = "|".join(str(lesson.number) for lesson in missing)
+    titles = "|".join(lesson.name.partition("_")[2] for lesson in missing)
+    pattern = rf"(?<![a-z])(ex(ercise)?[\W_]?0?({numbers})(?!\d)|({titles})(?![a-z]))"
+    return bool(missing and (ONLINE_TEXT.search(name) or re.search(pattern, name)))
 
 
 def _one_student(source: Path, uploads: Sequence[Upload]) -> Class:

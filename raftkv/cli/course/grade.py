@@ -150,7 +150,7 @@ def _return_warnings(grades: list[Grade]) -> Iterator[str]:
         return
     left_out = defaultdict[str, list[str]](list)
     for student, own in by_student(grades):
-        address = student.address or Address(problem="the download has no file in their name")
+        address = student.address or Address(problem="no file of the download is theirs for certain")
         has_comment = any(decision.comment for decision in student.decisions.values())
         if address.problem and (has_comment or not is_absent(own)):
             left_out[address.problem].append(student.id)

@@ -40,7 +40,10 @@ def test_no_output_grades_a_student_without_an_answer(files):
     assert "Late Policies" in warning and "*,,0" in warning
 
 
-@pytest.mark.parametrize("third", [{}, {f"bert/{THIRD}": STUB}, {"bert/report.pdf": ""}])
+@pytest.mark.parametrize(
+    "third",
+    [{}, {f"bert/{THIRD}": STUB}, {"bert/report.pdf": "", "bert/ex02.pdf": "", "bert/windows.txt": ""}],
+)
 def test_a_missing_answer_beside_another_counts_0_and_is_listed(third):
     results = bert(HALF | third)
     assert (results.points["bert"], results.imported["bert"]) == (("4", "0", "4"), "4")
@@ -66,7 +69,13 @@ def test_such_a_sum_raises_a_grade_and_a_decision_for_its_exercise_lowers_one(ol
 
 
 @pytest.mark.parametrize("decisions", ["", "*,,0"])
-@pytest.mark.parametrize("other", ["bert/part2.py", "bert/part2.ipynb", "bert/rest.zip", f"BERT/{THIRD}"])
+@pytest.mark.parametrize(
+    "other",
+    [
+        *("bert/part2.py", "bert/part2.ipynb", "bert/rest.zip", f"BERT/{THIRD}", f"bert-late/{THIRD}"),
+        *("bert/ex03_win", "bert/win.txt", f"bert/{THIRD}.rtf", "bert/onlinetext.html"),
+    ],
+)
 @pytest.mark.parametrize("stub", [{}, {f"bert/{THIRD}": STUB}])
 def test_a_missing_answer_that_may_be_in_another_file_has_no_grade(stub, other, decisions):
     results = bert(HALF | stub | {other: PASSES}, decisions=decisions)
@@ -80,9 +89,7 @@ def test_another_file_beside_all_answers_is_no_case():
 
 
 @pytest.mark.parametrize("decisions", ["", "*,,0"])
-@pytest.mark.parametrize(
-    "stray", [f"Bob/{THIRD}", f"bertt/{THIRD}", THIRD, "answers.rar", f"doezoe_1050_1_{THIRD}"]
-)
+@pytest.mark.parametrize("stray", [f"Bob/{THIRD}", THIRD, "answers.rar", f"doezoe_1050_1_{THIRD}"])
 @pytest.mark.parametrize("files", [{}, HALF], ids=["absent", "half"])
 def test_a_submission_that_matches_nobody_is_one_case_and_changes_nothing(files, stray, decisions):
     before, after = (bert(files | more, decisions=decisions) for more in ({}, {stray: PASSES}))
@@ -92,6 +99,11 @@ def test_a_submission_that_matches_nobody_is_one_case_and_changes_nothing(files,
         [("", ""), *before.cases],
     )
     assert after.text("feedback/bert.txt") == before.text("feedback/bert.txt")
+
+
+def test_the_zero_for_all_spares_a_student_whose_directory_may_be_misspelt():
+    results = bert({f"bertt/{THIRD}": PASSES}, decisions="*,,0")
+    assert (results.imported, results.cases) == ({"anna": "8"}, [("", ""), ("bert", "")])
 
 
 def test_a_loose_answer_changes_nothing_in_a_class_without_a_roster():

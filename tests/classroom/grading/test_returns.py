@@ -63,7 +63,7 @@ def test_the_names_come_from_the_download(files, name, wrapper, packed):
         ),
         ({"doeanna_1001_10_work.pdf": ""}, gradebook(CLASS), "not text"),
         ({"doeanna_1001_text.html": ""}, gradebook(CLASS), "not text"),
-        ({f"anna/{SECOND}": ""}, gradebook(CLASS), "no file in their name"),
+        ({f"anna/{SECOND}": ""}, gradebook(CLASS), "is theirs for certain"),
         ({f"Anna Doe_777_assignsubmission_file/{SECOND}": ""}, worksheet(CLASS), "participant number"),
         ({f"Anna Doe_assignsubmission_file/{SECOND}": ""}, worksheet(CLASS), "participant number"),
         (
