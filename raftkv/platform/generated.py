@@ -6,7 +6,6 @@ file of its own beside them.
 """
 
 import hashlib
-import os
 import re
 from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
@@ -44,8 +43,10 @@ class GeneratedFiles:
     def is_users(self, name: str) -> bool:
         """Return whether something other than what raftkv wrote is at ``name``."""
         path = self.directory / name
+        if path.is_symlink():
+            return True
         if not path.is_file():
-            return any(path.iterdir()) if path.is_dir() else os.path.lexists(path)
+            return any(path.iterdir()) if path.is_dir() else path.exists()
         data = _without_record(path.read_bytes())
         return bool(data) and _checksum(data) not in self._checksums.get(name, ())
 
@@ -98,8 +99,8 @@ class GeneratedFiles:
         self._checksums = checksums
 
     def _write_file(self, name: str, data: bytes, *, is_private: bool = False) -> None:
-        """Replace a file, or the target of a link. Nobody gains access to it."""
-        path = Path(os.path.realpath(self.directory / name))
+        """Replace a file. Nobody gains access to it."""
+        path = self.directory / name
         mode = 0o600 if is_private else 0o666
         path.parent.mkdir(parents=True, exist_ok=True)
         write_atomically(path, data, mode & path.stat().st_mode if path.exists() else mode)

@@ -99,11 +99,18 @@ def test_a_record_of_its_own_lists_every_write_and_goes_with_the_last_file(tmp_p
     assert content(tmp_path) == {"b.pem": b"2", "copy.pem": b"1"}
 
 
-def test_a_link_and_a_private_mode_outlast_a_replacement(tmp_path):
-    page, target = tmp_path / "index.html", tmp_path / "stored"
-    write_generated(tmp_path, page.name, {page.name: b"first"})
-    page.symlink_to(page.rename(target))
-    target.chmod(0o600)
-    write_generated(tmp_path, page.name, {page.name: b"second"})
-    assert page.is_symlink() and target.read_bytes().startswith(b"second")
-    assert target.stat().st_mode & 0o777 == 0o600
+def test_a_private_mode_outlasts_a_replacement(tmp_path):
+    write_generated(tmp_path, "index.html", {"index.html": b"first"})
+    (tmp_path / "index.html").chmod(0o600)
+    write_generated(tmp_path, "index.html", {"index.html": b"second"})
+    assert (tmp_path / "index.html").stat().st_mode & 0o777 == 0o600
+
+
+@pytest.mark.parametrize("name", FIRST)
+def test_a_link_is_the_users_whatever_it_leads_to(tmp_path, name):
+    write_generated(tmp_path, "index.html", FIRST)
+    (tmp_path / name).symlink_to((tmp_path / name).rename(tmp_path / "stored"))
+    before = content(tmp_path)
+    with pytest.raises(ConfigError, match=name):
+        write_generated(tmp_path, "index.html", SECOND)
+    assert (tmp_path / name).is_symlink() and content(tmp_path) == before

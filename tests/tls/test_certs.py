@@ -1,6 +1,7 @@
 """``raftkv certs`` generates all certificates for a lab, with keys that only the owner can read."""
 
 import re
+import shlex
 import ssl
 import subprocess
 import sys
@@ -264,8 +265,9 @@ def test_certificates_without_a_record_are_renewed_after_the_advised_steps(certs
     message = certs("--renew", "--client", "alice", code=2)
     assert content(tmp_path) == before
     remove(tmp_path, *re.search("move (.*) out of", message)[1].split(", "))
+    assert main(shlex.split(re.search("run: raftkv (.*)", message)[1])) == 0
     for _ in range(2):
-        certs("--renew", "--client", "alice", *re.search("--host .*", message)[0].split())
+        certs("--renew", "--client", "alice")
     handshake(*both(tmp_path), "n1.lab")
 
 

@@ -228,7 +228,7 @@ def _core(text: str) -> str:
 
 def _down(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     if cluster.layout.temporary:
-        _refuse_to_delete_inherited(arguments, "down")
+        refuse_to_delete_inherited(arguments, "down")
     stopped, root = cluster.down(), cluster.layout.root
     done = f"stopped {', '.join(stopped)}" if stopped else "no member was running"
     removed = bool(cluster.layout.temporary)
@@ -238,11 +238,11 @@ def _down(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     return report(arguments, f"{done}; {kept}", stopped=stopped, data=None if removed else str(root))
 
 
-def _refuse_to_delete_inherited(arguments: argparse.Namespace, subcommand: str) -> None:
-    """Raise ConfigError if ``subcommand`` would delete a cluster that was only found in a parent."""
+def refuse_to_delete_inherited(arguments: argparse.Namespace, subcommand: str) -> None:
+    """Raise ConfigError if ``subcommand`` would delete data of a cluster that was only found in a parent."""
     if is_inherited(arguments):
         raise ConfigError(
-            f"this would delete the cluster of a parent directory; to do that: {command_hint(subcommand)}"
+            f"this would delete data of a parent directory's cluster; to do that: {command_hint(subcommand)}"
         )
 
 
@@ -305,7 +305,7 @@ def _print_update(cluster: LocalCluster, *, as_json: bool) -> None:
 
 def _clean(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     root = cluster.layout.root
-    _refuse_to_delete_inherited(arguments, "clean")
+    refuse_to_delete_inherited(arguments, "clean")
     cluster.check_stopped(to_delete=True)
     question = f"remove all data of the cluster in {root}? [y/N] "
     if not arguments.yes and (arguments.json or not _confirmed(question)):

@@ -2,7 +2,7 @@
 
 import argparse
 
-from raftkv.cli.cluster.lifecycle import AUTO, open_cluster, report
+from raftkv.cli.cluster.lifecycle import AUTO, open_cluster, refuse_to_delete_inherited, report
 from raftkv.cli.connection import MAINTENANCE_TIMEOUT_SECONDS
 from raftkv.cli.exits import Exit
 from raftkv.cli.names import named_member, wait_for_election
@@ -76,6 +76,7 @@ def _add(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
 
 def _remove(cluster: LocalCluster, arguments: argparse.Namespace) -> int:
     name = named_member(cluster, arguments.name).name
+    refuse_to_delete_inherited(arguments, f"remove {name}")
     wait_for_election(cluster)
     cluster.remove(name)
     names = [other.name for other in cluster.layout.members]

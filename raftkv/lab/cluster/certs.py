@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftkv.errors import ConfigError
+from raftkv.lab.cluster.errors import command_hint
 from raftkv.platform import console
 from raftkv.platform.generated import RECORD_FILE, GeneratedFiles
 from raftkv.tls import generate
@@ -107,7 +108,7 @@ def make(
     if blocked:
         raise ConfigError(f"no certificate was written, because {_explain(directory, blocked)}")
     if expiring:
-        warn(_explain(directory, expiring))
+        warn(f"warning: {_explain(directory, expiring)}")
     if issued:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         generate.save(generated, issued)
@@ -135,8 +136,9 @@ def _explain(directory: Path, blocked: Sequence[Blocked]) -> str:
             f"new one a new key: move {', '.join(names)} out of {directory}"
         )
     if hosts := dict.fromkeys(host for one in blocked for host in one.other_hosts):
-        lines.append(f"to keep their other hosts, give certs: --host {console.quote(','.join(hosts))}")
-    return "\n".join([*lines, "then run the command again"])
+        command = command_hint(console.join(["certs", str(directory), "--host", ",".join(hosts)]))
+        lines.append(f"then, so that they keep their other hosts, run: {command}")
+    return "\n".join(lines)
 
 
 def remove(directory: Path) -> None:

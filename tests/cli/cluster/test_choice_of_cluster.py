@@ -134,9 +134,9 @@ def test_another_users_cluster_above_is_not_used(below, usual, monkeypatch):
 
 def test_the_nearest_cluster_above_is_found_but_not_cleaned(below, tmp_path):
     assert below.json("ps")[0]["data"] == str(tmp_path / ".raftkv/n1/data")
-    refusal = below("clean", "--yes")
-    assert refusal.returncode == Exit.USAGE
-    assert f"--data {tmp_path / '.raftkv'}" in refusal.stderr
+    for refusal in (below("clean", "--yes"), below("remove", "n1")):
+        assert refusal.returncode == Exit.USAGE
+        assert f"--data {tmp_path / '.raftkv'}" in refusal.stderr
     assert below("ps", RAFTKV_DATA=".raftkv").returncode == Exit.NOT_FOUND
     assert (tmp_path / ".raftkv" / layout.MARKER).exists()
 
