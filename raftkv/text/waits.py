@@ -14,5 +14,6 @@ class Wait(NamedTuple):
         return f"{name} is waiting for {self.awaited}"
 
 
+NO_MAJORITY: Final = "no majority"
 CATCHING_UP: Final = Wait("catching up", "the leader's latest entries: it is catching up")
 DISK_FULL: Final = Wait("disk full", "free space on the disk of its WAL")

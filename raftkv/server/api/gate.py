@@ -3,9 +3,10 @@
 Every call of the API, and every endpoint under ``/raftkv/v1/``, is behind the gate unless it is listed here.
 ``node/catch_up.py`` explains why the member's state cannot be trusted until then.
 
-Clients should not notice a healthy restart, so a request waits for as long as a linearizable read would. An
-earlier refusal would fail the writes that wait for a slow election. Most gRPC clients do not get here:
-``listener.py`` makes them choose another member.
+Clients should not notice a healthy restart or a slow election, so a request waits for as long as a
+linearizable read would. But a member that has long been without a leader, and reaches no majority that could
+elect one, refuses at once, so that its clients move on. Most gRPC clients do not get here: ``listener.py``
+makes them choose another member.
 
 For a backup the gate never stays open. Each one waits until the member has caught up again, so that it has
 every write that was acknowledged before it began.
@@ -16,6 +17,8 @@ from typing import Final
 from raftkv.errors import BackupNotCaughtUp, NotCaughtUp, RequestTimedOut
 from raftkv.schema.maintenance import SnapshotRequest, StatusRequest
 from raftkv.server.node.node import Node
+from raftkv.server.node.waiting import wait_of
+from raftkv.text.waits import NO_MAJORITY
 
 OPEN: Final = frozenset({StatusRequest})
 """Requests about the member itself, with which an operator finds out why it does not catch up."""
@@ -48,6 +51,8 @@ async def wait_for_log(node: Node) -> None:
 
 
 async def _wait(node: Node, refusal: type[NotCaughtUp]) -> None:
+    if node.streams.is_long_leaderless and (wait := wait_of(node)) and wait.state == NO_MAJORITY:
+        raise refusal
     try:
         await node.read_barrier()
     except RequestTimedOut:

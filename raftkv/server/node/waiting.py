@@ -1,7 +1,7 @@
 """The reason why a member cannot serve requests yet, for its log, the live page and the commands."""
 
 from raftkv.server.node.node import Node
-from raftkv.text.waits import CATCHING_UP, DISK_FULL, Wait
+from raftkv.text.waits import CATCHING_UP, DISK_FULL, NO_MAJORITY, Wait
 
 
 def wait_of(node: Node) -> Wait | None:
@@ -17,7 +17,7 @@ def wait_of(node: Node) -> Wait | None:
     reached = sum(voter == node.member_id or node.connected_for(voter) is not None for voter in voters)
     if 2 * reached > len(voters):
         return Wait("no leader", "the election of a leader")
-    return Wait("no majority", f"a majority: it reaches {reached} of {len(voters)} voters")
+    return Wait(NO_MAJORITY, f"a majority: it reaches {reached} of {len(voters)} voters")
 
 
 def wait_json(node: Node) -> dict[str, object]:

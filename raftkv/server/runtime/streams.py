@@ -80,6 +80,12 @@ class OpenStreams:
         if not own:
             del self._by_address[stream.address]
 
+    @property
+    def is_long_leaderless(self) -> bool:
+        """Whether there has been no leader for so long that the streams that require one have ended."""
+        since = self._leaderless_since
+        return since is not None and asyncio.get_running_loop().time() - since >= self._leaderless_seconds
+
     async def wait_for_leader(self, has_leader: Callable[[], bool]) -> None:
         """Let a new stream wait for a leader for as long as an open one would. Raises NoLeader.
 
