@@ -281,7 +281,7 @@ def test_an_undecided_answer_has_no_grade_in_any_format(tmp_path, capsys):
     assert main(["grade", str(tmp_path / "class"), "--out", "canvas", "--into", str(tmp_path / "out")]) == 0
     table, errors = capsys.readouterr()
     assert table.splitlines()[2:] == ["anna,,,anna,,2", "zoe,,,zoe,,0"]
-    assert f"left out of the import until their answers are graded: {', '.join(UNDECIDED)}" in errors
+    assert f"left out of the import until you have decided their open cases: {', '.join(UNDECIDED)}" in errors
 
     def result(name):
         return (tmp_path / "out" / name).read_text(encoding="utf-8")
