@@ -27,6 +27,9 @@ ONLY_OUTSIDE_THE_BROWSER = (
     "b''.replace(b'a', b'b', count=1)",
     "import json; json.loads('[]', array_hook=tuple)",
     "from collections import Counter; Counter() ^ Counter()",
+    "len(range(2**32))",
+    "import binascii; binascii.b2a_base64(b'a', wrapcol=8)",
+    "class Position(tuple): __slots__ = ('note',)",
     "import sqlite3",
     "import pytest",
     "import threading; threading.Thread().start()",
@@ -77,8 +80,14 @@ def test_a_mistake_that_looks_like_a_limit_is_wrong(page):
         ENDLESS_RECURSION,
     ):
         assert result_of(page, f"{lines}\n{RIGHT}") == "wrong", lines
+
+
+def test_a_limit_that_the_code_catches_allows_a_pass_but_proves_no_mistake(page):
+    visit(page, "write/6")
     fallback = "def make(): frozendict()\ntry: make()\nexcept NameError: pass\n"
-    assert result_of(page, fallback + COUNTS_OLD_TERMS) == "wrong"
+    assert result_of(page, fallback + RIGHT) == "right"
+    assert result_of(page, fallback + COUNTS_OLD_TERMS) == "no-verdict"
+    assert result_of(page, fallback.replace("pass", "raise RuntimeError") + RIGHT) == "no-verdict"
 
 
 def test_a_repair_and_the_playground_name_the_pages_python(page):

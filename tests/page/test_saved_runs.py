@@ -123,3 +123,15 @@ def test_when_the_runs_fill_their_space_the_oldest_gives_way_with_a_notice(page)
     write(page, "more=1")
     expect(page.locator("#notice")).to_contain_text("deleted")
     assert [run["id"] for run in stored(page, "playground")[1:]] == ["a"]
+
+
+@pytest.mark.parametrize("key", ["Space", "ArrowLeft"])
+def test_a_key_after_a_click_on_a_member_closes_its_menu_and_makes_no_move(page, key):
+    page.locator("#play-view [data-member=n1] .target").click()
+    expect(page.locator("#menu")).to_be_visible()
+    page.keyboard.press(key)
+    expect(page.locator("#menu")).to_be_hidden()
+    if key == "Space":
+        page.keyboard.press(key)  # the first one has started the run
+    settle(page)
+    assert not any("crash" in move for script in saved_scripts(page) for move in script)

@@ -31,16 +31,17 @@ NEWER_NAMES = frozenset(
 
 NEWER_USE = re.compile(
     r"""unpacking\ cannot\ be\ used\ in\ (dict\ )?comprehension
-    | keyword\ argument\ '(array_hook|closed|color|expand|extra_items|parent_mode)'
+    | keyword\ argument\ '(array_hook|closed|color|expand|extra_items|ignorechars|parent_mode|wrapcol)'
     | byte\w+\.replace\(\)\ takes\ no\ keyword\ arguments
     | \^=?:\ 'Counter'\ and\ 'Counter'
+    | nonempty\ __slots__\ not\ supported\ for\ subtype\ of\ 'tuple'
     | type\ 'slice'\ is\ not\ subscriptable""",
     re.VERBOSE,
 )
 """Matches Python 3.14's error for other things that 3.15 accepts."""
 
 OLDER = "This page has Python 3.14, and raftkv has 3.15."
-SMALLER = "This page has Python 3.14 for browsers, which lacks a part of the standard library."
+SMALLER = "This page has Python 3.14 for browsers, which may lack that name."
 
 _MONITORING_TOOL = 3
 
@@ -62,20 +63,28 @@ def limit_behind(error: BaseException) -> str:
             return "This page has no libraries besides a part of raftkv."
         case OSError(errno=errno.ENOSYS | errno.ENOTSUP) | RuntimeError(args=("can't start new thread",)):
             return "A browser gives Python no threads, processes or network."
+        case OverflowError() if re.search("convert to C|index-sized", str(error)):
+            return "A browser's Python has 32 bits for a size."
         case MemoryError():
             return "A browser gives Python little memory."
     return ""
 
 
 @contextmanager
-def within_limits(source: str, file: str) -> Iterator[None]:
+def within_limits(source: str, file: str) -> Iterator[list[ConfigError]]:
     """Raise ConfigError, in place of the block's result, if the reader's code meets a limit of this Python.
 
-    ``file`` is the name under which the block runs ``source``. An exception that the code catches does not
-    count. A check turns the others into reports, so they are observed as they leave the code.
+    ``file`` is the name under which the block runs ``source``. A check turns exceptions into reports, so they
+    are observed as they leave the code. The block gets a list with the first limit that the code has met at
+    all: if the code has caught that exception, it may still have gone another way than in ``learn check``.
     """
     _check_syntax(source)
     refusals: list[ConfigError] = []
+    met: list[ConfigError] = []
+
+    def on_raise(code: CodeType, _offset: int, error: BaseException) -> None:
+        if code.co_filename.endswith(file) and not met and limit_behind(error):
+            met.append(_refusal(error, sys._getframe(1).f_lineno))  # noqa: SLF001
 
     def on_unwind(code: CodeType, _offset: int, error: BaseException) -> None:
         if not code.co_filename.endswith(file) or refusals or not limit_behind(error):
@@ -90,9 +99,10 @@ def within_limits(source: str, file: str) -> Iterator[None]:
     monitoring = sys.monitoring
     monitoring.use_tool_id(_MONITORING_TOOL, __name__)
     monitoring.register_callback(_MONITORING_TOOL, monitoring.events.PY_UNWIND, on_unwind)
-    monitoring.set_events(_MONITORING_TOOL, monitoring.events.PY_UNWIND)
+    monitoring.register_callback(_MONITORING_TOOL, monitoring.events.RAISE, on_raise)
+    monitoring.set_events(_MONITORING_TOOL, monitoring.events.PY_UNWIND | monitoring.events.RAISE)
     try:
-        yield
+        yield met
     finally:
         monitoring.free_tool_id(_MONITORING_TOOL)
     if refusals:

@@ -57,10 +57,11 @@ class Worker:
         values = json.loads(arguments)
         code = _readers_code(name, values)
         try:
-            with within_limits(*code) if code else nullcontext():
-                return self._call(name, values, runs_readers_code=code is not None)
+            with within_limits(*code) if code else nullcontext([]) as limits:
+                response = self._call(name, values, runs_readers_code=code is not None)
         except ConfigError as error:
             return json.dumps({"error": str(error)})
+        return json.dumps({"error": str(limits[0])}) if limits and _blames_code(response) else response
 
     def _call(self, name: str, values: list[Any], *, runs_readers_code: bool) -> str:
         answer = values[0] if name == "play" and isinstance(values[0], dict) else None
@@ -77,6 +78,14 @@ class Worker:
         if runs_readers_code:
             self._before_answer = Namespaces()
         return calls.call(name, json.dumps(values))
+
+
+def _blames_code(response: str) -> bool:
+    """Return whether a call has found a reader's answer or repair wrong."""
+    match json.loads(response):
+        case {"result": {"right": False} | {"verdict": "error" | "broken"}}:
+            return True
+    return False
 
 
 def _readers_code(name: str, values: list[Any]) -> tuple[str, str] | None:

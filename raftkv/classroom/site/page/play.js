@@ -441,7 +441,15 @@ export function playView({ cores, exercises, invariants, scenarios }) {
     if (isOpen) setRunning(isRunning);
   });
   const KEYS = { " ": CLICKS.run, ArrowLeft: CLICKS.back, ArrowRight: CLICKS.forward };
-  onShortcut(({ key }) => isOpen && KEYS[key]);
+  // A menu that a click has opened gives way to these keys. Space would otherwise press its first move.
+  const closingMenu = (action) => () => {
+    at("menu").close();
+    action();
+  };
+  const isCovered = () => document.querySelector("dialog[open]:not(#menu)");
+  onShortcut(({ key }) => isOpen && !isCovered() && KEYS[key] && closingMenu(KEYS[key]), {
+    overDialogs: true,
+  });
 
   onSaved(paintCores);
 
