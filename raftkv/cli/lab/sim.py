@@ -24,21 +24,18 @@ from raftkv.cli.output import print_stderr
 from raftkv.cli.progress import Progress
 from raftkv.errors import ConfigError
 from raftkv.lab.cluster.errors import command_hint
-from raftkv.lab.cores.loader import core_named, recorded_twist
-from raftkv.lab.invariants.twists import TWISTS, WITNESS_CLUSTER_SIZE
+from raftkv.lab.cores.loader import core_named
 from raftkv.lab.outputs import check_output
-from raftkv.lab.rafttest.cluster import parts_of
 from raftkv.lab.rafttest.schedule_file import MAX_BYTES, format_schedule, is_schedule_file, read_schedule
-from raftkv.lab.sim.report.headline import headline, one_line
+from raftkv.lab.sim.report.headline import MAX_DETAIL_CHARS, headline
 from raftkv.lab.sim.run import Result, run_scenario
 from raftkv.lab.sim.scenario import Scenario
 from raftkv.lab.sim.scenario_file import read_scenario
 from raftkv.lab.sim.search import core_tier
 from raftkv.lab.sim.search.aims import AIMED_PER_ROUND, ROUND_SEEDS, Seeds
-from raftkv.lab.sim.search.campaign import Job, Totals, local_executor, run_seeds
+from raftkv.lab.sim.search.campaign import Job, Totals, local_executor, run_seeds, size_for
 from raftkv.lab.sim.search.tiers import DEFAULT, DEFAULT_SEED_COUNT, Tier
 from raftkv.platform import console
-from raftkv.raft import Part
 from raftkv.text.files import decode
 from raftkv.viewer import Document, render
 from raftkv.viewer.text import failure_logs
@@ -47,24 +44,17 @@ lazy from raftkv.lab.mutants.catalogue import mutant_named
 lazy from raftkv.lab.mutants.mutant import installed
 lazy from raftkv.lab.replay.file import read_records
 lazy from raftkv.lab.replay.recorder import replay
-lazy from raftkv.lab.sim.report.explain import explain, explain_schedule
+lazy from raftkv.lab.sim.report.explain import failure_lines
 lazy from raftkv.lab.sim.report.script_timeline import record_schedule
 lazy from raftkv.lab.sim.report.timeline import record_timeline
 lazy from raftkv.lab.sim.search.dask_cluster import cluster_executor
 lazy from raftkv.lab.sim.search.shrink import Limits, NothingToShrink, Shrunk, script_of, shrink
-
-MAX_DETAIL_CHARS = 600
-"""A failure's detail is truncated to this many characters."""
-
 
 DEFAULT_SEEDS = (0, 100)
 """The seeds of a campaign with ``--profile``. The default campaign runs ``tiers.DEFAULT_SEED_COUNT``."""
 
 REPORT_SECONDS = 10.0
 """Seconds between two progress lines when stderr is not a terminal."""
-
-TWIST_PARTS = frozenset({Part.FORWARDING, Part.READ_INDEX})
-"""The parts that a core with a twist may have. No twist says how its rule applies to the others."""
 
 ORIGIN_FLAG = re.compile(r"""\s(--core|--mutant)[\s=]+((?:'[^']*'|"[^"]*"|[^\s'"])+)""")
 """A flag that selects the code to run, and its quoted value, in the ``# from`` comment of a shrunk script."""
@@ -367,32 +357,12 @@ def _shrink(arguments: argparse.Namespace) -> int:
 def _job(arguments: argparse.Namespace) -> Job:
     """Return the job that the options describe. Raises ConfigError for an unknown profile or core."""
     mutant = getattr(arguments, "mutant", None) or ""
-    job = Job(arguments.profile, _nodes(arguments), arguments.core, mutant)
+    usual_size = size_for(arguments.core or "")
+    is_script = not getattr(arguments, "target", "0").isdecimal()  # it has its own size
+    job = Job(arguments.profile, arguments.nodes or (0 if is_script else usual_size), arguments.core, mutant)
     job.plan(0)
     core_named(job.core)
     return job
-
-
-def _nodes(arguments: argparse.Namespace) -> int:
-    """Return the number of members, or 0 for any. Raises ConfigError if the core's twist cannot be tested."""
-    nodes: int = arguments.nodes or 0
-    name = recorded_twist(arguments.core or "")
-    if (twist := TWISTS.get(name)) is None:
-        return nodes
-    refusal = f"--core {arguments.core}: the twist {name}"
-    advice = f"test it with {command_hint('learn check 14')}"
-    if twist.instead_of:
-        raise ConfigError(
-            f"{refusal} changes what a majority is, and the simulator knows only Raft's; {advice}"
-        )
-    if others := set(parts_of(core_named(arguments.core))) - TWIST_PARTS:
-        parts = ", ".join(sorted(f"Part.{part.name}" for part in others))
-        raise ConfigError(
-            f"{refusal} has no rule for a core with {parts}; remove that from `parts`, or {advice}"
-        )
-    if twist.has_witness and getattr(arguments, "target", "0").isdecimal():  # a script has its own size
-        return nodes or WITNESS_CLUSTER_SIZE
-    return nodes
 
 
 def _missing_origin(target: str, job: Job) -> list[str]:
@@ -486,15 +456,7 @@ def print_failure(result: Result, target: str, job: Job) -> None:
 
 
 def _report(result: Result, failed: Scenario | Sequence[str] | None, job: Job) -> str:
-    """Return the report on a failed scenario or schedule: a plain sentence, the check, and the cause."""
-    when = f"step {result.step} of a core-only schedule" if result.step else f"{result.failed_at:.3f} s"
-    lines = [headline(result.check, result.facts), f"check: {result.check}, at {when}"]
-    lines.append(one_line(result.detail)[:MAX_DETAIL_CHARS])
-    if isinstance(failed, Scenario):
-        lines += explain(failed, result, core_named(job.core))
-    elif failed is not None:
-        lines += explain_schedule(failed, result, core_named(job.core))
-    return "\n  ".join(lines)
+    return "\n  ".join(failure_lines(result, failed, core_named(job.core)))
 
 
 def _print_idle_faults(result: Result) -> None:

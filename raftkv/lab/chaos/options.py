@@ -30,8 +30,9 @@ class RunOptions(NamedTuple):
     ``system`` may be a user's ``FILE.py:CLASS``, and then ``model`` may be one too. With ``node``, ``system``
     is ignored. Times are in seconds, except ``latency``, which is in milliseconds. ``overtime`` is no flag:
     it means that ``--time`` was not given, so that the run may go on to cover every kind of fault. Nor is
-    ``interval_cause``, which names the options that imply a ``nemesis_interval`` that was not given. Without
-    a ``latency``, busy spells may delay messages.
+    ``interval_cause``, which names the options that imply a ``nemesis_interval`` that was not given. Nor is
+    ``skips_simulator``, for a caller that has simulated the ``core`` itself. Without a ``latency``, busy
+    spells may delay messages.
     """
 
     system: str
@@ -64,6 +65,7 @@ class RunOptions(NamedTuple):
     overtime: bool = False
     interval_cause: str = ""
     log_net_send: bool = False
+    skips_simulator: bool = False
 
     def given(self) -> dict[str, Any]:
         """Return the optional flags that differ from their defaults, such as ``{"--min-ops": 5}``."""
@@ -84,7 +86,7 @@ class RunOptions(NamedTuple):
 
         Paths are made absolute, except within ``--node``, which works only from the same working directory.
         """
-        given = self._replace(interval_cause="").given()
+        given = self._replace(interval_cause="", skips_simulator=False).given()
         words = ["raftkv", "chaos", "run"]
         if "--node" in given:
             words += ["--node", given.pop("--node")]

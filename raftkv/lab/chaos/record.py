@@ -135,6 +135,7 @@ class Facts(TypedDict, total=False):
     kinds: list[list[str]]  # the name and group of each chosen kind of fault
     interval: float  # --nemesis-interval
     sequences_off: str  # which option has turned the sequences off
+    simulator_off: str  # why the simulator cannot judge the core
     extra_clients: int  # in busy spells
     min_ops: int
     seed: int

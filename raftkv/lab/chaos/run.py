@@ -96,6 +96,7 @@ class Components(NamedTuple):
     """The parts of a run that depend on the system.
 
     ``files`` returns extra files for the run directory. ``explain`` adds facts once the verdict is known.
+    ``last_check`` adds findings to a run that has had neither a violation nor an error.
     """
 
     system: System
@@ -104,6 +105,7 @@ class Components(NamedTuple):
     facts: Facts = Facts()
     files: Callable[[Record], dict[str, str]] = lambda record: {}
     explain: Callable[[Record], None] = lambda record: None
+    last_check: Callable[[Record], None] | None = None
 
 
 class Progress(NamedTuple):
@@ -291,6 +293,9 @@ class Run:
             else:
                 decide()
             self._explain()
+            if self._parts.last_check and record.verdict in (RunVerdict.PASSED, RunVerdict.INCONCLUSIVE):
+                self._parts.last_check(record)
+                record.verdict = verdict_of(record.findings, record.error, record.reasons)
         except BaseException as error:
             record.error, record.verdict = f"a checker failed: {plain(error)}", RunVerdict.ERROR
             raise

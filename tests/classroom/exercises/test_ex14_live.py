@@ -40,6 +40,7 @@ def test_a_clean_run_with_enough_operations_passes_and_is_deleted(
     )
     assert card is None
     assert (order.core, order.seed) == ("/home/ex14_cluster.py:MyRaft", 7)
+    assert order.skips_simulator and "--skips-simulator" not in order.command()
     assert not order.out.parent.exists()
 
 

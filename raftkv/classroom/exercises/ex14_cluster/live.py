@@ -41,6 +41,7 @@ def check_live(answer: Answer, effort: Effort, claim: Claim) -> Card | None:
         out=directory / "run",
         clients=CLIENTS,
         core=f"{answer.path}:MyRaft",
+        skips_simulator=True,  # the exercise has schedules of its own
     )
 
     def on_progress(state: Progress) -> None:

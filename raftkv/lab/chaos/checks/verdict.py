@@ -13,6 +13,9 @@ from raftkv.lab.workloads.port import Finding
 OPERATIONS = "operations"
 """Name of the check that each kind of operation succeeded at least once."""
 
+SIMULATOR = "simulator"
+"""Name of the check of a user's core in the simulator."""
+
 _OF_HISTORIES = (*MODELS, "echo", CUSTOM)
 
 _PROXIED = {"address": ("clients", {"client-links"}), "peer_address": ("nodes", BETWEEN_NODES)}

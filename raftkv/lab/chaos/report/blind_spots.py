@@ -36,9 +36,11 @@ def blind_spots(record: Record) -> Iterator[str]:
         yield from _missed_steps(record)
         yield from _no_sequence(record)
     yield from _no_restart(record)
-    if core := facts.get("core"):
+    if obstacle := facts.get("simulator_off"):
+        yield f"not tested in the simulator: {obstacle}"
+    elif core := facts.get("core"):
         command = command_hint(console.join(["sim", "run", "--core", str(core)]))
-        yield f"the simulator searches a core much more deeply: {command}"
+        yield f"a whole campaign of the simulator searches more deeply: {command}"
 
 
 def _no_sequence(record: Record) -> Iterator[str]:

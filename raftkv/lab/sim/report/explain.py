@@ -27,6 +27,7 @@ from raftkv.lab.sim.report.failure_trace import (
     describe_role,
     short,
 )
+from raftkv.lab.sim.report.headline import MAX_DETAIL_CHARS, headline, one_line
 from raftkv.lab.sim.report.script_timeline import first_steps
 from raftkv.lab.sim.report.timeline import event_text
 from raftkv.lab.sim.run import Result, run_scenario
@@ -71,6 +72,18 @@ class Cause(NamedTuple):
     lines: list[str]
     members: list[str]
     entry: int = 0
+
+
+def failure_lines(result: Result, failed: Scenario | Sequence[str] | None, make: CoreFactory) -> list[str]:
+    """Return the report on a failed scenario or schedule: a plain sentence, the check, and the cause."""
+    when = f"step {result.step} of a core-only schedule" if result.step else f"{result.failed_at:.3f} s"
+    lines = [headline(result.check, result.facts), f"check: {result.check}, at {when}"]
+    lines.append(one_line(result.detail)[:MAX_DETAIL_CHARS])
+    if isinstance(failed, Scenario):
+        lines += explain(failed, result, make)
+    elif failed is not None:
+        lines += explain_schedule(failed, result, make)
+    return lines
 
 
 def explain(scenario: Scenario, result: Result, make: CoreFactory = make_core) -> list[str]:

@@ -44,6 +44,9 @@ SENTENCES = {
 MAX_CHARS = 220
 """The summary of a failure is truncated to this many characters."""
 
+MAX_DETAIL_CHARS = 600
+"""A failure's detail is truncated to this many characters."""
+
 
 def one_line(text: str) -> str:
     """Return a text on one line, with the padding of the workloads' long values shortened."""

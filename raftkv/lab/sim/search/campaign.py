@@ -12,7 +12,10 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 from raftkv.errors import ConfigError, RaftKvError
-from raftkv.lab.cores.loader import core_named
+from raftkv.lab.cluster.errors import command_hint
+from raftkv.lab.cores.loader import core_named, recorded_twist
+from raftkv.lab.invariants.twists import TWISTS, WITNESS_CLUSTER_SIZE
+from raftkv.lab.rafttest.cluster import parts_of
 from raftkv.lab.sim.checks.coverage import MARKS
 from raftkv.lab.sim.faults.driver import KINDS
 from raftkv.lab.sim.faults.triggers import effect_of, strangers_in
@@ -50,6 +53,9 @@ PARTIAL_LINKS = frozenset({Part.PRE_VOTE, Part.CHECK_QUORUM})
 OPTIONAL_PARTS = (
     frozenset(kind.part for kind in KINDS.values() if kind.part) | PARTIAL_LINKS | {Part.LEASE_READS}
 )
+
+TWIST_PARTS = frozenset({Part.FORWARDING, Part.READ_INDEX})
+"""The parts that a core with a twist may have. No twist says how its rule applies to the others."""
 
 NEVER = "1000000000"
 """A ``snapshot-count`` that is never reached, for cores that do not implement snapshots."""
@@ -99,6 +105,28 @@ class Job(NamedTuple):
         core = ["--core", self.core] if self.core else []
         mutant = ["--mutant", self.mutant] if self.mutant else []
         return [*profile, *nodes, *core, *mutant]
+
+
+def size_for(core: str) -> int:
+    """Return the number of members that a core's twist calls for, or 0 for any.
+
+    Raises ConfigError if the simulator cannot judge the core.
+    """
+    name = recorded_twist(core)
+    if (twist := TWISTS.get(name)) is None:
+        return 0
+    refusal = f"--core {core}: the twist {name}"
+    advice = f"test it with {command_hint('learn check 14')}"
+    if twist.instead_of:
+        raise ConfigError(
+            f"{refusal} changes what a majority is, and the simulator knows only Raft's; {advice}"
+        )
+    if others := set(parts_of(core_named(core))) - TWIST_PARTS:
+        parts = ", ".join(sorted(f"Part.{part.name}" for part in others))
+        raise ConfigError(
+            f"{refusal} has no rule for a core with {parts}; remove that from `parts`, or {advice}"
+        )
+    return WITNESS_CLUSTER_SIZE if twist.has_witness else 0
 
 
 def _without(scenario: Scenario, missing: frozenset[Part]) -> Scenario:

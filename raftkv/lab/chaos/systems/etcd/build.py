@@ -23,6 +23,7 @@ from raftkv.lab.workloads import make
 from raftkv.lab.workloads.append import AppendWorkload
 from raftkv.lab.workloads.lock import FENCED, LockWorkload
 from raftkv.raft import Part
+lazy from raftkv.lab.chaos.systems.etcd.simulated_core import simulate_core
 
 SYSTEMS = ("raftkv", "etcd", "external")
 SIZES = (3, 5)
@@ -72,8 +73,11 @@ def components(system: EtcdSystem, options: RunOptions) -> Components:
     clients.change_log = replicas.change_log
     parts = Components(system, clients, (replicas,))
     if options.core and isinstance(system, Cluster):
+        core = absolute(options.core)
         return parts._replace(
-            facts={"core": absolute(options.core)}, explain=partial(name_broken_rule, system)
+            facts={"core": core},
+            explain=partial(name_broken_rule, system),
+            last_check=None if options.skips_simulator else partial(simulate_core, core),
         )
     return parts
 

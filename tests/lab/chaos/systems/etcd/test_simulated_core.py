@@ -1,0 +1,76 @@
+"""A run with ``--core`` passes only if the core also passes a few seeds of the simulator."""
+
+import json
+import shlex
+from pathlib import Path
+
+import pytest
+
+from raftkv.cli.main import main
+from raftkv.lab.chaos.report.wording import notes
+from raftkv.lab.chaos.systems.etcd import simulated_core
+from raftkv.lab.chaos.systems.etcd.simulated_core import simulate_core
+from raftkv.lab.checkers.verdict import Validity
+from tests.lab.chaos.records import a_record
+from tests.lab.sim.twisted import STANDARD, marked
+
+pytestmark = pytest.mark.slow
+
+EARLY_MESSAGES = """
+from raftkv.raft.core import Raft
+
+class Hasty(Raft):
+    def is_durable(self, message):
+        print("no need to wait")
+        return True
+"""
+
+
+def simulated(core):
+    record = a_record()
+    record.facts |= {"core": core, "seed": 0}
+    simulate_core(core, record)
+    return record
+
+
+@pytest.mark.e2e
+def test_a_bug_that_no_client_sees_fails_the_run_with_a_story_and_a_replay(capsys):
+    Path("hasty.py").write_text(EARLY_MESSAGES)
+    options = "--core hasty.py:Hasty --workload register --faults none --time 1s --out run --json"
+    assert main(["chaos", "run", *options.split()]) == 1
+    found = json.loads(capsys.readouterr().out)  # without the lines that the core prints
+    assert found["verdict"] == "failed" and "first wrong step" in "\n".join(found["story"])
+    [reason] = [one["reason"] for one in found["findings"] if one["verdict"] == "invalid"]
+    _program, *replay = shlex.split(reason.partition("replay it: ")[2])
+    assert main(replay) == 1
+    assert found["story"][1] in capsys.readouterr().out
+    assert main(["chaos", "check", "run"]) == 1
+    assert found["story"][1] in capsys.readouterr().out
+
+
+def test_a_right_core_passes():
+    finding = simulated("raftkv.raft.figure2:Figure2").findings[-1]
+    assert (finding.model, finding.verdict.validity) == ("simulator", Validity.VALID)
+
+
+@pytest.mark.parametrize("twist", ["", "witness", "terms_in_turn", "backup_fields"])
+def test_a_right_answer_to_exercise_14_passes(twist, tmp_path):
+    finding = simulated(marked(twist, tmp_path, "" if twist else STANDARD)).findings[-1]
+    assert (finding.model, finding.verdict.validity) == ("simulator", Validity.VALID)
+
+
+def test_a_core_that_the_simulator_cannot_judge_is_skipped_with_a_note(tmp_path):
+    record = simulated(marked("weighted_votes", tmp_path))
+    assert record.findings == a_record().findings
+    note = list(notes(record))[-1]
+    assert note.startswith("not tested in the simulator") and "changes what a majority is" in note
+
+
+def test_each_seed_of_a_run_has_other_seeds_of_the_simulator(monkeypatch):
+    ran = []
+    monkeypatch.setattr(simulated_core, "_first_failure", lambda _job, seeds: ran.extend(seeds))
+    for seed in range(3):
+        record = a_record()
+        record.facts["seed"] = seed
+        simulate_core("raftkv.raft.figure2:Figure2", record)
+    assert ran == list(range(30))
