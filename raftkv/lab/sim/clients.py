@@ -94,6 +94,8 @@ class SimPort:
         self.requests = 0
         self.operation = operation
         self.error = ""
+        self.is_refused = False
+        """Whether the response is an error, even if the operation counts as completed."""
         self.remarks: list[str] = []
         """The ways in which the operation did less than it says. A session may add one much later."""
 
@@ -279,9 +281,8 @@ class SimClients:
         # "rest" is a client's pause, which completes without sending anything.
         if port.requests or self._verb_of(operation) == "rest":
             self._settle(operation, outcome, begun, port.error)
-        events.responded(
-            number, outcome.value, session.answer if outcome is Outcome.OK else lambda: port.error
-        )
+        shown = Outcome.FAIL if port.is_refused else outcome
+        events.responded(number, shown.value, session.answer if outcome is Outcome.OK else lambda: port.error)
         return outcome is Outcome.OK
 
     def number_at(self, client: int, time: float) -> int:

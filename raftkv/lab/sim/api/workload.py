@@ -72,7 +72,7 @@ class ApiClient:
         if result is None:
             return Outcome.UNKNOWN
         if isinstance(result, RaftKvError):
-            port.error = str(result)
+            port.error, port.is_refused = str(result), True
             port.remarks.append(f"refused ({result})")
             # An error that the model can predict, such as a missing lease, counts as a response.
             return Outcome.OK if isinstance(result, RequestError) else Outcome.FAIL

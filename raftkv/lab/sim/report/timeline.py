@@ -8,7 +8,7 @@ from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from raftkv.lab.invariants.ledger import (
     ChangeProposed,
@@ -79,6 +79,14 @@ CRASHES: Mapping[str, str] = {
 """The description of each crash outcome."""
 
 
+class _Moment(NamedTuple):
+    """A time, the number of steps until then, and the members' applied indexes by lane."""
+
+    time: float
+    steps: int
+    applied: dict[int, int]
+
+
 def record_timeline(scenario: Scenario, make: CoreFactory = make_core) -> tuple[Result, Document]:
     """Run a scenario and return its result and its ``raftkv.viewer`` document."""
     from raftkv.lab.sim.run import run_scenario
@@ -87,7 +95,10 @@ def record_timeline(scenario: Scenario, make: CoreFactory = make_core) -> tuple[
     result = run_scenario(scenario, make, timeline.follow)
     failure = None if result.passed else timeline.failure(result)
     title = f"raftkv simulation, seed {scenario.seed}"
-    return result, timeline.drawn(title, _facts(scenario, result), result.simulated, failure)
+    document = timeline.drawn(title, _facts(scenario, result), result.simulated, failure)
+    if options := " ".join(f"{name}={value}" for name, value in sorted(scenario.options.items())):
+        document["notes"].append(f"options: {options}")  # below the verdict, since there may be a hundred
+    return result, document
 
 
 class RunTimeline(Listener):
@@ -111,10 +122,13 @@ class RunTimeline(Listener):
         self.violations: list[tuple[int, Violation]] = []  # each with the number of its step
         self._stops: dict[str, int] = {}  # by member: the step in which it last stopped on its own
         self._weights = MessageWeights()
+        self._members: Mapping[int, Member] = {}
+        self._first_failure: _Moment | None = None
 
     def follow(self, world: World) -> None:
         """Record the events of a world."""
         self.clock = lambda: world.loop.now
+        self._members = world.members
         world.subscribe(self)
 
     def _now(self) -> float:
@@ -144,6 +158,12 @@ class RunTimeline(Listener):
             self._lane(member_name(node)).event_texts.append(text)
         else:
             self._add(member_name(node), text, weight=event_weight(event))
+
+    def failed(self) -> None:
+        if self._first_failure is None:
+            nodes = {member.name: member.node for member in self._members.values()}
+            applied = {self._lane(name).number: node.applied_index for name, node in nodes.items() if node}
+            self._first_failure = _Moment(self._now(), len(self._steps), applied)
 
     def starting(self, member: Member) -> None:
         self._add(member.name, "starts", state="up", role="")
@@ -309,8 +329,13 @@ class RunTimeline(Listener):
         if wrong:
             lane = wrong["lane"]
             text = f"is asked by {wrong['client']} at {wrong['begin']:.3f} s; {text}"
+        inserted: dict[str, Any] = {"t": time, "lane": lane, "text": text, "weight": IMPORTANT}
         step = bisect_right(self._steps, time, key=lambda one: one["t"])
-        self._steps.insert(step, {"t": time, "lane": lane, "text": text, "weight": IMPORTANT})
+        if (moment := self._first_failure) and moment.time == time:
+            step = moment.steps
+            if lane in moment.applied:  # a core's steps do not show what its member has applied since
+                inserted["set"] = {"applied": moment.applied[lane]}
+        self._steps.insert(step, inserted)
         return step
 
     def _request_of(self, result: Result) -> dict[str, Any] | None:
@@ -367,13 +392,11 @@ class RunTimeline(Listener):
 
 def _facts(scenario: Scenario, result: Result) -> list[list[str]]:
     """Return the names and values in the table at the top of the page."""
-    options = " ".join(f"{name}={value}" for name, value in sorted(scenario.options.items()))
     note = [["note", result.note]] if result.note else []
     return [
         ["members", str(scenario.nodes)],
         ["simulated", f"{result.simulated:.3f} s"],
         ["requests", f"{result.operations}, {result.completed} answered"],
-        ["options", options or "none"],
         ["digest", result.digest],
         *note,
     ]

@@ -47,6 +47,11 @@ def parse(line: bytes) -> Message:
     except UnicodeDecodeError:
         raise ProtocolError(f"printed a line that is not UTF-8; {advice}") from None
     except (ValueError, RecursionError) as error:
+        if _has_second_message(error):
+            raise ProtocolError(
+                "printed two messages on one line; write each message together with its newline, and under "
+                "a lock if the node has threads"
+            ) from None
         raise ProtocolError(f"printed {json_error(error)}; {advice}") from None
     if not isinstance(fields, dict):
         raise ProtocolError(f"printed a line that is not a JSON object; {advice}")
@@ -54,6 +59,13 @@ def parse(line: bytes) -> Message:
         if not isinstance(fields.get(name), kind):
             raise ProtocolError(f'printed a message without the {noun} "{name}"')
     return Message(fields["src"], fields["dest"], fields["body"], line, "id" in fields)
+
+
+def _has_second_message(error: Exception) -> bool:
+    """Return whether the JSON decoder has stopped at an object that follows a complete object."""
+    if not isinstance(error, json.JSONDecodeError) or error.msg != "Extra data":
+        return False
+    return error.doc.lstrip().startswith("{") and error.doc.startswith('{"', error.pos)
 
 
 def check_reply(request: Body, reply: Body) -> None:

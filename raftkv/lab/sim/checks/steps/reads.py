@@ -87,7 +87,7 @@ class ReadCheck(StepCheck):
     def check(self, arrival: Arrival, what: str, facts: Callable[[], FactFields] = FactFields) -> None:
         """Fail the run unless a read that came at ``arrival`` may be served now."""
         if objection := self._objection(arrival, f"served {what}"):
-            self._reject(objection, facts())
+            self.fail(objection.check, objection.problem, **facts() | {"log_index": objection.log_index})
 
     def _objection(self, arrival: Arrival, action: str) -> _Objection | None:
         """Say why a read that came at ``arrival`` must not be served now, or return None.
@@ -98,15 +98,13 @@ class ReadCheck(StepCheck):
         if self.probe.index < arrival.committed:
             problem = f"{action} although index {arrival.committed} was committed before it arrived"
             return _Objection(STALE, problem, arrival.committed)
-        for number in range(arrival.rounds, len(self._rounds)):
-            if number in self._indexes and self._indexes[number] <= self.probe.index:
-                return None
-        problem = f"{action} without applying the index of a ReadIndex round that began after it"
-        return _Objection(ROUND, problem)
-
-    def _reject(self, objection: _Objection, facts: FactFields) -> None:
-        facts["log_index"] = objection.log_index
-        self.fail(objection.check, objection.problem, **facts)
+        later_rounds = range(arrival.rounds, len(self._rounds))
+        needed = min((self._indexes[one] for one in later_rounds if one in self._indexes), default=None)
+        if needed is None:
+            return _Objection(ROUND, f"{action} without a read index that was requested after it arrived")
+        if self.probe.index < needed:
+            return _Objection(ROUND, f"{action} before applying its read index {needed}", needed)
+        return None
 
     def _request_index(self, request_index: Callable[[int], None], context: int) -> None:
         """Give a new ReadIndex round its number, and check that its context has never been used before."""
@@ -132,10 +130,26 @@ class ReadCheck(StepCheck):
             await wait()
         finally:
             self.waiting.remove(since)
-        if objection := self._objection(arrival, "passed a read barrier"):
-            # The member may wait for itself. If a client is answered now, that check fails first.
-            loop = self.world.loop
-            loop.call_world_at(nextafter(loop.now, inf), self._reject, objection, FactFields())
+        if objection := self._objection(arrival, "let a read pass its read barrier"):
+            self._reject_later(objection)
+
+    def _reject_later(self, objection: _Objection) -> None:
+        """Fail the run just before the healing, or at once after it, for a read that names no client.
+
+        The member may have waited for itself, as it does after a start. A client's read explains the same bug
+        better, so one that is served too early in the meantime is reported instead.
+        """
+        world, name = self.world, self.member.name
+        fail = partial(
+            world.fail,
+            objection.check,
+            f"at {world.loop.now:.3f} s and applied index {self.probe.index}, {name} {objection.problem}",
+            members=(self.member.number,),
+            log_index=objection.log_index,
+            summary=f"Member {name} {objection.problem}.",
+        )
+        at = max(nextafter(world.loop.now, inf), nextafter(world.scenario.safety_end, 0))
+        world.loop.call_world_at(at, fail)
 
     def _opened(self, stream: ClientStream) -> None:
         if _is_linearizable_read(stream.call.request):
@@ -149,7 +163,7 @@ class ReadCheck(StepCheck):
         if isinstance(call.request, LeaseTimeToLiveRequest) and not response.grantedTTL:
             return  # no keys were read here; ``LeaseCheck`` checks the leader's part
         name = type(call.request).__name__
-        self.check(arrival, f"a {name}", partial(call.facts, answer=response))
+        self.check(arrival, f"a {name} of c{call.client}", partial(call.facts, answer=response))
         if isinstance(call.request, RangeRequest | TxnRequest) and response.header is not None:
             revision = response.header.revision
             least = history_of(self.world).states[arrival.committed].store.revision

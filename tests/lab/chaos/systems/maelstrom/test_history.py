@@ -75,6 +75,8 @@ def test_the_earliest_wrong_answer_is_reported_with_its_context():
     [
         (b"", "invalid JSON"),
         (b"\xff", "not UTF-8"),
+        (b'{"src": "n1"}{"src": "n1"}', "two messages on one line; write each"),
+        (b'{"src": "n1"} sent', "invalid JSON.*log to stderr"),
         (b"[]", "not a JSON object"),
         pytest.param(b"[" * 200_000, "too deep", id="deep"),
         (b'{"src": "n1", "dest": "n2", "body": {"x": NaN}}', "NaN is not a JSON number"),
