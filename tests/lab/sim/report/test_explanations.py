@@ -40,7 +40,7 @@ def test_a_wrong_barrier_that_no_client_passes_fails_before_the_healing(monkeypa
     mutate(monkeypatch, ReadBarrier, "wait", "await future", "future.cancel()")
     result, _ = record_timeline(script("put key=a"))
     assert result.early and not result.facts.client
-    assert re.match(r"at 0\.\d+ s and applied index \d, n1 let a read pass its read barrier", result.detail)
+    assert re.match(r"n1 let a read pass its read barrier .*, at 0\.\d+ s$", result.detail)
 
 
 def test_the_page_shows_the_applied_index_that_the_failure_names():

@@ -10,7 +10,6 @@ from raftkv.lab.invariants.ledger import Step
 from raftkv.lab.sim.api.check_calls import AUTH_READS
 from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.checks.steps.base import StepCheck
-from raftkv.lab.sim.failure import FactFields
 from raftkv.lab.sim.world.calls import ApiCall, ClientStream
 from raftkv.lab.sim.world.handlers import on
 from raftkv.lab.sim.world.world import World
@@ -84,10 +83,10 @@ class ReadCheck(StepCheck):
                     return stream.call
         return None
 
-    def check(self, arrival: Arrival, what: str, facts: Callable[[], FactFields] = FactFields) -> None:
-        """Fail the run unless a read that came at ``arrival`` may be served now."""
+    def check(self, arrival: Arrival, what: str) -> None:
+        """Fail the run unless a read that came at ``arrival``, and has no known client, may be served now."""
         if objection := self._objection(arrival, f"served {what}"):
-            self.fail(objection.check, objection.problem, **facts() | {"log_index": objection.log_index})
+            self._reject_later(objection)
 
     def _objection(self, arrival: Arrival, action: str) -> _Objection | None:
         """Say why a read that came at ``arrival`` must not be served now, or return None.
@@ -136,20 +135,22 @@ class ReadCheck(StepCheck):
     def _reject_later(self, objection: _Objection) -> None:
         """Fail the run just before the healing, or at once after it, for a read that names no client.
 
-        The member may have waited for itself, as it does after a start. A client's read explains the same bug
-        better, so one that is served too early in the meantime is reported instead.
+        A member also reads for itself, for a peer, and to renew a lease. A client's read explains the same
+        bug better, so one that is served too early in the meantime is reported instead.
         """
         world, name = self.world, self.member.name
+        where = f"term {self.node.status().term}, applied index {self.probe.index}"
         fail = partial(
             world.fail,
             objection.check,
-            f"at {world.loop.now:.3f} s and applied index {self.probe.index}, {name} {objection.problem}",
+            f"{name} {objection.problem} ({where}), at {world.loop.now:.3f} s",
             members=(self.member.number,),
             log_index=objection.log_index,
             summary=f"Member {name} {objection.problem}.",
         )
-        at = max(nextafter(world.loop.now, inf), nextafter(world.scenario.safety_end, 0))
-        world.loop.call_world_at(at, fail)
+        if self.probe.incarnation.alive:
+            at = max(nextafter(world.loop.now, inf), nextafter(world.scenario.safety_end, 0))
+            world.loop.call_world_at(at, fail)
 
     def _opened(self, stream: ClientStream) -> None:
         if _is_linearizable_read(stream.call.request):
@@ -163,7 +164,9 @@ class ReadCheck(StepCheck):
         if isinstance(call.request, LeaseTimeToLiveRequest) and not response.grantedTTL:
             return  # no keys were read here; ``LeaseCheck`` checks the leader's part
         name = type(call.request).__name__
-        self.check(arrival, f"a {name} of c{call.client}", partial(call.facts, answer=response))
+        if objection := self._objection(arrival, f"served a {name} of c{call.client}"):
+            facts = call.facts(log_index=objection.log_index, answer=response)
+            self.fail(objection.check, objection.problem, **facts)
         if isinstance(call.request, RangeRequest | TxnRequest) and response.header is not None:
             revision = response.header.revision
             least = history_of(self.world).states[arrival.committed].store.revision
