@@ -7,6 +7,7 @@ none of that: they tick and deliver until the outcome shows in the members' stat
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from random import Random
 
 from raftkv.errors import ProposalDropped
 from raftkv.lab.rafttest.cluster import ELECTION_TICKS, CoreCluster, LongestTimeouts, NotLive
@@ -96,6 +97,35 @@ def settle(cluster: CoreCluster, *, hints: bool = True) -> None:
     With ``hints``, leaders receive a hint for each snapshot that was lost.
     """
     _end_faults(cluster)
+    _require_service(cluster, hints=hints)
+
+
+def settle_among(cluster: CoreCluster, detail: int) -> None:
+    """Like ``settle``, but first a bare majority must carry on alone. ``detail`` selects its members.
+
+    The return of every member can hide that one of them has lost something, or can no longer catch up.
+    """
+    _end_faults(cluster)
+    _start_added_members(cluster)
+    for link in cluster.busy_links():  # a message may hold a configuration that no log has any longer
+        while cluster.links[link]:
+            cluster.drop(*link)
+    voter_sets, left = _voter_sets(cluster), cluster.running()
+    for node in Random(detail).sample(left, len(left)):
+        others = [one for one in left if one != node]
+        if others and all(is_majority(voters, others) for voters in voter_sets):
+            cluster.crash(node)
+            left = others
+    if absent := cluster.down():
+        try:
+            _require_service(cluster, hints=True)
+        except NotLive as error:
+            raise NotLive(f"with only {' and '.join(map(name, absent))} down: {error}") from None
+    settle(cluster)
+
+
+def _require_service(cluster: CoreCluster, *, hints: bool) -> None:
+    """Require the members that are not down to agree on a leader and its log, to commit, and to read."""
     wait = partial(_wait, cluster, hints=hints)  # lets time pass until a function reports no problem
     wait(partial(_disagreement, cluster), STABLE_TICKS)
     (leader,) = cluster.leaders()
@@ -188,10 +218,12 @@ def _wait(cluster: CoreCluster, problem: Callable[[], str], ticks: int = 0, *, h
 
 
 def _members(cluster: CoreCluster, node: int) -> tuple[int, ...]:
-    """Return the members of the cluster as ``node`` sees them."""
-    if Part.MEMBERSHIP not in cluster.parts:
-        return cluster.voters
-    return tuple(cluster.members[node].status.configuration.members)
+    """Return the members of the cluster as ``node`` sees them, except those that are down."""
+    members = cluster.voters
+    if Part.MEMBERSHIP in cluster.parts:
+        members = tuple(cluster.members[node].status.configuration.members)
+    down = cluster.down()
+    return tuple(one for one in members if one not in down)
 
 
 def _start_added_members(cluster: CoreCluster) -> None:
@@ -222,7 +254,8 @@ def _disagreement(cluster: CoreCluster) -> str:
             return f"{name(node)} does not follow {who}"
         if applied != last:
             return f"{name(node)} has applied {applied} of the {last} entries of {who}"
-    if waiting := [node for node, peer in leader.peers.items() if peer.state == "snapshot"]:
+    peers = {node: peer for node, peer in leader.peers.items() if node not in cluster.down()}
+    if waiting := [node for node, peer in peers.items() if peer.state == "snapshot"]:
         return f"{who} still waits for {name(waiting[0])} to install a snapshot"
     return ""
 
@@ -257,8 +290,15 @@ def _read(cluster: CoreCluster, node: int, wait: Callable[[Callable[[], str]], N
 
 def _can_do_without(cluster: CoreCluster, isolated: int) -> bool:
     """Return whether the other members form a majority in every configuration that is in use."""
-    in_use = [cluster.members[node].status.configuration.voters for node in cluster.running()]
-    return all(is_majority(voters, [one for one in voters if one != isolated]) for voters in in_use if voters)
+    return all(
+        is_majority(voters, [one for one in voters if one != isolated]) for voters in _voter_sets(cluster)
+    )
+
+
+def _voter_sets(cluster: CoreCluster) -> list[tuple[int, ...]]:
+    """Return the voters of every configuration that is in use."""
+    in_use = (cluster.members[node].status.configuration.voters for node in cluster.running())
+    return [voters for voters in in_use if voters]
 
 
 def _term_and_commit_after(cluster: CoreCluster, intervals: int) -> tuple[int, int]:

@@ -98,7 +98,7 @@ class Playback(Schedule):
             return False
         if self.lease_reads and verb in BREAK_LEASES:
             return False
-        if words[:1] == ["around"]:  # "settle around 4"
+        if words[:1] in (["around"], ["among"]):  # as in "settle around 4"
             return self.parts >= {Part.PRE_VOTE, Part.CHECK_QUORUM}
         if verb == "stand" and (node := member(words[0])) in self.awake():  # it sends itself a TimeoutNow
             # A removed member would answer its own TimeoutNow with RemovedNotice.

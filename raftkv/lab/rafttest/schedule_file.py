@@ -34,7 +34,7 @@ USAGE = {
     "crash": "MEMBER[ keeping NUMBER]",
     "partition": "MEMBERS / MEMBERS",
     "cut": "LINK",
-    "settle": "[(around NUMBER|without hints)]",
+    "settle": "[(around NUMBER|among NUMBER|without hints)]",
 }
 """The arguments of each command. ``/`` stands for a literal ``|``."""
 

@@ -42,7 +42,15 @@ COPY_SHARE = 0.1
 SLOW_DISK_SHARE = 0.6
 """The fraction of schedules in which a write waits for ``persist``."""
 
-ENDINGS = {"settle": 82, "settle without hints": 15, "settle around {}": 3}
+CAREER = (
+    "change {leader} add-learner {newcomer}",
+    "change {leader} promote {newcomer}",
+    "transfer {leader} {newcomer}",
+    "change {leader} remove {anyone}",
+)
+"""The steps with which an operator replaces a member."""
+
+ENDINGS = {"settle": 47, "settle among {}": 35, "settle without hints": 15, "settle around {}": 3}
 """The weights of the liveness checks that end a schedule. The rarer ones cost more."""
 
 
@@ -69,7 +77,9 @@ def play_random(playback: Playback, random: Random) -> None:
     for _ in range(random.choice(LENGTHS)):
         playback.choose(Choice(*(random.getrandbits(16) for _ in Choice._fields)))
     (ending,) = random.choices(list(ENDINGS), list(ENDINGS.values()))
-    playback.do(ending.format(random.randrange(60)))  # only "settle around" takes the number
+    playback.do(ending.format(random.randrange(60)))
+    if not playback.commands[-1].startswith("settle"):  # the core lacks the parts for that ending
+        playback.do("settle")
 
 
 # ---------------------------------------------------------------- time
@@ -382,6 +392,45 @@ def overtake(schedule: Schedule, who: int, detail: int) -> str | None:
     return f"batch {name(bystander)}"
 
 
+def career(schedule: Schedule, who: int, detail: int) -> str | None:
+    """A new member goes through some steps of ``CAREER``, in order. Any other action may follow each.
+
+    Each step needs the one before to be committed, so independent actions seldom get to the third.
+    """
+    if Part.MEMBERSHIP not in schedule.parts or len(schedule.group.members) >= MAX_MEMBERS:
+        return None
+    random, newcomer = Random(detail), max(schedule.group.members) + 1
+    for step in CAREER[: random.randint(2, len(CAREER))]:
+        if (leader := _newest_leader(schedule)) is None:
+            break
+        anyone = random.choice(schedule.configuration(leader).members)
+        _catch_up(schedule, leader, random.choice((0, 4, 4, 4)), random)
+        schedule.do(step.format(leader=name(leader), newcomer=name(newcomer), anyone=name(anyone)))
+        if command := schedules.start(schedule, who, detail):
+            schedule.do(command)
+        _catch_up(schedule, leader, random.randrange(4), random)
+        _act(schedule, random.choice([kind for kind in schedule.kinds if kind is not career]), random)
+    return None
+
+
+def _catch_up(schedule: Schedule, leader: int, rounds: int, random: Random) -> None:
+    if rounds and leader in schedule.awake():
+        _heartbeat(schedule, leader)
+        _exchange(schedule, leader, _peers(schedule, leader, MAX_MEMBERS, 0), rounds, random)
+
+
+def misdirect(schedule: Schedule, who: int, detail: int) -> str | None:
+    """Any member, usually the leader, is asked to promote, update or hand over to anyone at all."""
+    random = Random(detail)
+    leader = schedule.leader(who) if random.random() < 0.8 else None
+    asked = name(leader) if leader else schedule.running(who)
+    target = name(random.randint(1, max(schedule.group.members) + 1))
+    form = random.choice(
+        ("change {} promote {}", "change {} promote {}", "change {} update {}", "transfer {} {}")
+    )
+    return form.format(asked, target) if asked else None
+
+
 def replicate(schedule: Schedule, who: int, detail: int) -> str | None:
     """A leader exchanges a few rounds of messages with some of its followers."""
     leader = schedule.leader(who)
@@ -467,7 +516,8 @@ OPTIONAL: tuple[dict[Kind, int], ...] = (
     {schedules.partition_or_heal: 1},
     {hint: 3},
     {schedules.snapshot: 2, outrun: 3},
-    {schedules.change: 5, schedules.start: 4},
+    {schedules.change: 5, schedules.start: 4, misdirect: 3},
+    {career: 1},
     {schedules.transfer: 2},
 )
 """Groups of actions. A schedule leaves each group out, or multiplies its weights by a random factor."""

@@ -18,7 +18,7 @@ from raftkv.lab.rafttest.script import ATTRIBUTES
 from raftkv.lab.sim.search.campaign import Job, run_seed
 from raftkv.lab.sim.search.core_tier import LIVENESS, run_batch, run_commands
 from raftkv.lab.sim.world import limits
-from raftkv.raft import make_core, progress
+from raftkv.raft import ChangeKind, make_core, progress
 from raftkv.raft.core import Raft
 from raftkv.raft.messages import AppendEntriesReply
 
@@ -177,3 +177,30 @@ def test_commands_on_unknown_members_are_skipped():
     )
     result, _ = run(f"{ELECTED}; {commands}; transfer n1 n9; change n1 remove n9; hold m n9->n1; settle")
     assert result.passed, result.detail
+
+
+class NeedsEveryone(Raft):
+    """A core that commits only what all of its followers have."""
+
+    def advance_commit(self):
+        if all(peer.match_index == self.log.last_index for peer in self.progress.values()):
+            super().advance_commit()
+
+
+def test_a_bare_majority_must_carry_on_before_the_others_return():
+    assert run(f"{ELECTED}; settle among 1")[0].passed
+    assert run(f"{ELECTED}; settle", NeedsEveryone)[0].passed
+    result, _ = run(f"{ELECTED}; settle among 1", NeedsEveryone)
+    assert result.check == LIVENESS and re.match(r"with only n\d down: ", result.detail)
+
+
+def test_schedules_often_promote_a_learner(monkeypatch):
+    promoted, propose_change = [], Raft.propose_change
+
+    def count(core, change, context):
+        propose_change(core, change, context)
+        promoted.extend([change] * (change.kind is ChangeKind.PROMOTE))
+
+    monkeypatch.setattr(Raft, "propose_change", count)
+    assert all(run_batch(seed)[0].passed for seed in range(3))
+    assert len(promoted) >= 5
