@@ -17,8 +17,19 @@ from typing import Any
 from raftkv import errors
 from raftkv.lab.sim.api.auth_model import MEMBER
 from raftkv.lab.sim.api.check_maintenance import MAINTENANCE, problem_with
+from raftkv.lab.sim.api.election_model import answer_to, store_request_of
 from raftkv.lab.sim.api.history import History, Write
-from raftkv.lab.sim.api.model import READ, WRITE, State, adds_data, is_error, outcome, parts_of, validate
+from raftkv.lab.sim.api.model import (
+    READ,
+    WRITE,
+    State,
+    adds_data,
+    is_auth,
+    is_error,
+    outcome,
+    parts_of,
+    validate,
+)
 from raftkv.lab.sim.api.record import LeaseAnswers
 from raftkv.lab.sim.api.sessions import ELECTION, LOCK
 from raftkv.lab.sim.api.store_model import UNBOUNDED
@@ -27,8 +38,11 @@ from raftkv.lab.sim.failure import CheckFailed
 from raftkv.lab.sim.world.calls import NO_METADATA, ApiCall
 from raftkv.lab.sim.world.connection import password_hash
 from raftkv.lab.sim.world.members import CLUSTER_ID
-from raftkv.lab.sim.world.wire import UNARY_METHODS
+from raftkv.lab.sim.world.wire import UNARY_METHODS, RangeStreamRequest
 from raftkv.schema import auth
+from raftkv.schema.cluster import MemberListRequest
+from raftkv.schema.election import LeaderRequest
+from raftkv.schema.health import HealthCheckRequest
 from raftkv.schema.kv import (
     CompactionRequest,
     DeleteRangeRequest,
@@ -47,12 +61,13 @@ from raftkv.schema.maintenance import (
     AlarmAction,
     AlarmRequest,
     DefragmentRequest,
+    DowngradeRequest,
     SnapshotRequest,
     SnapshotResponse,
     StatusRequest,
 )
-from raftkv.schema.methods import METHODS
-from raftkv.schema.size import encoded_size
+from raftkv.schema.methods import BLOCKING_REQUESTS
+from raftkv.schema.size import encoded_size, varint_size
 from raftkv.server.config import Config
 from raftkv.server.state.commands import GrantToken
 from raftkv.text.values import plain
@@ -68,16 +83,18 @@ AUTH_READS = (
 )
 LEASE_QUERIES = (LeaseKeepAliveRequest, LeaseTimeToLiveRequest, LeaseLeasesRequest)
 
-CONCURRENCY_REQUESTS = tuple(method.request for method in METHODS if method.is_concurrency)
-"""The requests of locks and elections, whose entries the services compose. See ``check_sessions``."""
+IGNORING_TOKENS = (auth.AuthenticateRequest, HealthCheckRequest)
 
 BCRYPT_HASH = re.compile(r"\$2[abxy]\$\d\d\$[./A-Za-z0-9]{53}")
 
-PROPOSAL_OVERHEAD_BYTES = 20
-"""A request within this many bytes of ``--max-request-bytes`` may be refused as too large."""
+PROPOSAL_HEADER_BYTES = 14
+"""What etcd adds to a write, besides its length, before it compares the size with ``--max-request-bytes``."""
 
 MESSAGE_OVERHEAD_BYTES = 512 * 1024
-"""A request that exceeds ``--max-request-bytes`` by more than this may be refused unread, even a read."""
+"""A request that exceeds ``--max-request-bytes`` by more than this must be refused unread, even a read."""
+
+MAX_PASSWORD_BYTES = 72
+"""bcrypt's limit. A longer new password must be refused."""
 
 
 def mismatch(call: ApiCall, expected: str, check: str = RESPONSE) -> CheckFailed:
@@ -116,8 +133,8 @@ def _observed(call: ApiCall) -> Any:
     result = call.result
     if isinstance(result, errors.RaftKvError):
         return type(result)
-    header = None if result.header is None else ResponseHeader(revision=result.header.revision)
-    return replace(result, header=header)
+    header = getattr(result, "header", None)
+    return replace(result, header=ResponseHeader(revision=header.revision)) if header else result
 
 
 def _is_read(request: Any) -> bool:
@@ -125,13 +142,16 @@ def _is_read(request: Any) -> bool:
         return all(op.request_range for op in (*request.success, *request.failure))
     if isinstance(request, AlarmRequest):
         return request.action == AlarmAction.GET
-    return isinstance(request, (RangeRequest, *AUTH_READS))
+    queries = (LeaderRequest, MemberListRequest, DowngradeRequest, HealthCheckRequest)
+    return isinstance(request, (RangeRequest, *queries, *AUTH_READS))
 
 
 def _is_serializable(request: Any) -> bool:
     if isinstance(request, TxnRequest):
         return all(_is_serializable(op.request_range) for op in (*request.success, *request.failure))
-    return isinstance(request, RangeRequest) and request.serializable
+    return isinstance(request, HealthCheckRequest) or (
+        isinstance(request, RangeRequest) and request.serializable
+    )
 
 
 def _acts_as_learner(state: State, call: ApiCall) -> bool:
@@ -148,15 +168,15 @@ def _acts_as_learner(state: State, call: ApiCall) -> bool:
 
 def _check_on_arrival(state: State, call: ApiCall, config: Config) -> None:
     """Raise the error with which a member rejects a request immediately, in its own state."""
-    request = call.request
-    is_local_range = isinstance(request, RangeRequest) and request.serializable
+    request = store_request_of(call.request)
+    is_local_range = type(request) is RangeRequest and request.serializable
     is_for_learners = is_local_range or isinstance(request, StatusRequest | SnapshotRequest)
     if _acts_as_learner(state, call) and not is_for_learners:
         raise errors.NotSupportedForLearner
     changes_alarm = isinstance(request, AlarmRequest) and request.action != AlarmAction.GET
-    if isinstance(request, StatusRequest):
+    if isinstance(request, StatusRequest | MemberListRequest):
         state.auth.check_user(call.user)
-    elif changes_alarm or isinstance(request, (CompactionRequest, *MAINTENANCE)):
+    elif changes_alarm or isinstance(request, (CompactionRequest, DowngradeRequest, *MAINTENANCE)):
         state.auth.check_root(call.user)
     elif isinstance(request, (LeaseGrantRequest, AlarmRequest, *LEASE_QUERIES)):
         state.auth.check_user(call.user)
@@ -166,24 +186,33 @@ def _check_on_arrival(state: State, call: ApiCall, config: Config) -> None:
     if isinstance(request, LeaseGrantRequest) and len(state.leases) >= config.max_leases:
         raise errors.TooManyLeases
     is_write = isinstance(request, PutRequest | DeleteRangeRequest | TxnRequest) and not _is_read(request)
-    if is_write and encoded_size(request) > config.max_request_bytes:
+    if is_write and _proposal_bytes(request) > config.max_request_bytes:
         raise errors.RequestTooLarge
+
+
+def _proposal_bytes(request: Any) -> int:
+    size = encoded_size(request)
+    return PROPOSAL_HEADER_BYTES + varint_size(size) + size
 
 
 def _exceeds_a_limit(call: ApiCall, config: Config) -> bool:
     """Return whether a call was refused by a size limit that the scenario made small."""
     if isinstance(call.result, errors.QuotaExceeded):
-        return config.quota_backend_bytes > 0 and adds_data(call.request)
-    is_too_large = isinstance(call.result, errors.RequestTooLarge)
-    return is_too_large and encoded_size(call.request) + PROPOSAL_OVERHEAD_BYTES > config.max_request_bytes
+        return config.quota_backend_bytes > 0 and adds_data(store_request_of(call.request))
+    # Other writes have an exact limit. A change of users is measured after its password has been replaced.
+    is_too_large = isinstance(call.result, errors.RequestTooLarge) and is_auth(call.request)
+    return is_too_large and _proposal_bytes(call.request) + len(password_hash(b"")) > config.max_request_bytes
 
 
 def _was_refused_unread(call: ApiCall, config: Config) -> bool:
     """Return whether a call was rightly refused before its member looked at the request."""
     if isinstance(call.result, errors.TooManyStreams | errors.TooManyLogins):
         return True  # overload, which does not depend on the state
-    largest = config.max_request_bytes + MESSAGE_OVERHEAD_BYTES
-    return isinstance(call.result, errors.MessageTooLarge) and encoded_size(call.request) > largest
+    return isinstance(call.result, errors.MessageTooLarge) and _is_oversized(call, config)
+
+
+def _is_oversized(call: ApiCall, config: Config) -> bool:
+    return encoded_size(call.request) > config.max_request_bytes + MESSAGE_OVERHEAD_BYTES
 
 
 def _has_empty_range(request: Any) -> bool:
@@ -216,15 +245,20 @@ def _hash_to_store(request: auth.AuthUserAddRequest | auth.AuthUserChangePasswor
 def _error_of_malformed(request: Any) -> type[errors.RequestError] | None:
     """Return the error with which a member refuses to propose a request even for an authorized user."""
     if isinstance(request, auth.AuthUserAddRequest | auth.AuthUserChangePasswordRequest):
-        return errors.InvalidRequest if _hash_to_store(request) is None else None
+        hashed = _hash_to_store(request)
+        is_hashed_here = hashed == password_hash(request.password.encode())
+        if hashed is None or (is_hashed_here and "\N{REPLACEMENT CHARACTER}" in request.password):
+            return errors.InvalidRequest
+        is_too_long = is_hashed_here and len(request.password.encode()) > MAX_PASSWORD_BYTES
+        return errors.PasswordTooLong if is_too_long else None
     return errors.InvalidAuthManagement if _has_empty_range(request) else None
 
 
 def _is_judged_elsewhere(call: ApiCall) -> bool:
-    """Return whether a call is left to the checks of tokens, or of locks and elections."""
+    """Return whether a call is left to the checks of tokens, or of waits for locks and elections."""
     if isinstance(call.result, errors.InvalidAuthToken) and call.metadata.token:
-        return not isinstance(call.request, auth.AuthenticateRequest)  # a login must ignore its token
-    return isinstance(call.request, CONCURRENCY_REQUESTS)
+        return not isinstance(call.request, IGNORING_TOKENS)
+    return isinstance(call.request, BLOCKING_REQUESTS)
 
 
 def _needs_no_call(write: Write) -> bool:
@@ -290,7 +324,7 @@ class CallCheck:
 
     def _key_of(self, call: ApiCall, config: Config) -> str:
         """Return the ``_key`` of the entry that a call must produce, as its member rewrites the request."""
-        request = call.request
+        request = store_request_of(call.request)
         match request:
             case LeaseGrantRequest():
                 request = replace(request, TTL=max(request.TTL, config.min_lease_ttl))
@@ -307,6 +341,8 @@ class CallCheck:
         A call may wait for its batch, its token or a time slice before the member first looks at its state.
         """
         observed = _observed(call)
+        if _is_oversized(call, config):
+            raise mismatch(call, "the model rejects it with the error MessageTooLarge")
         self._check_is_possible(call, observed)
         # ``before`` and ``after`` are the member's applied index at the call's arrival and end. The leader
         # answers a keepalive, and may have applied all that was committed by the end (``ceiling``).
@@ -324,7 +360,9 @@ class CallCheck:
     def _check_is_possible(self, call: ApiCall, observed: Any) -> None:
         """Check what holds in every state: the header, the member's applied index, and the deadline."""
         succeeded = not is_error(observed)
-        if succeeded and not isinstance(call.request, DefragmentRequest | SnapshotRequest):
+        if succeeded and not isinstance(
+            call.request, DefragmentRequest | SnapshotRequest | HealthCheckRequest
+        ):
             header = call.result.header
             if header is None or (header.cluster_id, header.member_id) != (CLUSTER_ID, call.member):
                 raise mismatch(call, "its header does not name this cluster and member")
@@ -357,6 +395,8 @@ class CallCheck:
             self._check_lease_query(call, observed, config)
         elif isinstance(call.request, auth.AuthenticateRequest):
             self._check_login(call, observed, config)
+        elif isinstance(call.request, MemberListRequest) and not call.request.linearizable:
+            self._check_own_members(call, observed)
         elif _is_read(call.request):
             self._check_read(call, observed)
         else:
@@ -372,7 +412,7 @@ class CallCheck:
         """
 
         def answer_in(state: State) -> Any:
-            return outcome(state.read, call.request, call.user)
+            return answer_to(call.request, outcome(state.read, store_request_of(call.request), call.user))
 
         # A linearizable read must also see all that was committed when it was sent.
         oldest = call.before if _is_serializable(call.request) else max(call.floor, call.before)
@@ -380,6 +420,10 @@ class CallCheck:
         newest = states[0]
         if any(answer_in(state) == observed for state in states):
             return
+        is_streaming_now = isinstance(call.request, RangeStreamRequest) and call.request.revision <= 0
+        was_compacted = states[-1].store.revision < newest.store.compact_revision
+        if observed is errors.Compacted and is_streaming_now and was_compacted:
+            return  # a stream does not hold its revision between two chunks
         if observed is errors.Compacted:  # a txn may choose its branch before a compaction, and read after it
             for state in states:
                 compacted = state.successor()
@@ -393,9 +437,22 @@ class CallCheck:
             raise mismatch(
                 call, f"that is stale: index {oldest} was committed before the call", "linearizability"
             )
-        revision = None if is_error(observed) else observed.header.revision
+        header = None if is_error(observed) else getattr(observed, "header", None)
+        revision = header.revision if header else None
         claimed = next((state for state in states if state.store.revision == revision), newest)
         raise _differs(call, answer_in(claimed), revision=claimed.store.revision)
+
+    def _check_own_members(self, call: ApiCall, observed: Any) -> None:
+        """Check a member list without a read barrier, which may include changes that are not committed."""
+        if is_error(observed):
+            raise mismatch(call, "the model allows it")
+        states = self._history.between(call.before, call.after)
+        known = [{(one.ID, one.isLearner) for one in state.cluster.listed()} for state in states]
+        for configuration in call.configurations:
+            known.append({(number, number in configuration.learners) for number in configuration.members})
+        listed = {(one.ID, one.isLearner) for one in observed.members}
+        if not set.intersection(*known) <= listed <= set.union(*known):
+            raise mismatch(call, f"the model has the members {plain(states[0].cluster.listed())}")
 
     def _check_write(self, call: ApiCall, observed: Any, config: Config) -> None:
         """Check that a write has a log entry of its own with the same result, or was rightly refused.
@@ -408,7 +465,7 @@ class CallCheck:
         candidates = [write for write in candidates if write.command.principal.user == call.user]
         if _error_of_malformed(call.request) is None:  # a malformed request must not be proposed
             for write in candidates:
-                if write.result == observed:
+                if answer_to(call.request, write.result) == observed:
                     writes.remove(write)
                     return
         if _exceeds_a_limit(call, config) or observed in self._refusals(call):
@@ -419,7 +476,7 @@ class CallCheck:
                 call, "no entry for it was committed meanwhile, and nothing else explains that", check
             )
         write = candidates[0]
-        raise _differs(call, write.result, log_index=write.index)
+        raise _differs(call, answer_to(call.request, write.result), log_index=write.index)
 
     def _check_login(self, call: ApiCall, observed: Any, config: Config) -> None:
         """Check that a login fails for a true reason, or that the password is right at its token's entry."""
@@ -448,9 +505,10 @@ class CallCheck:
         states = self._history.between(max(call.floor, call.before), call.after)
         auth_revision_on_arrival = self._history.states[call.before].auth.revision
         refusals = []  # with None for each case in which the user is authorized
+        request = store_request_of(call.request)
         for state in states:
-            refusals.append(outcome(state.authorize, call.request, call.user))
-            refusals.append(outcome(state.authorize, call.request, call.user, auth_revision_on_arrival))
+            refusals.append(outcome(state.authorize, request, call.user))
+            refusals.append(outcome(state.authorize, request, call.user, auth_revision_on_arrival))
         if None in refusals:
             refusals.append(_error_of_malformed(call.request))
         return refusals
@@ -467,9 +525,11 @@ class CallCheck:
             if observed not in denials:
                 raise mismatch(call, "the model allows it")
             return
-        # A denial is required only if the member was up to date and nothing changed during the call.
-        has_one_possible_state = len(states) == 1 and call.floor <= call.before
-        if has_one_possible_state and denials[0] is not None:
+        # A query may take the keys from one state and the permissions from another, and a list of leases
+        # even from many. Short of that, a denial is required if every state calls for one.
+        has_same_permissions = all(state.auth is newest.auth for state in states)
+        may_mix_states = isinstance(call.request, LeaseLeasesRequest) or not has_same_permissions
+        if None not in denials and (len(states) == 1 or not may_mix_states):
             raise mismatch(call, f"the model rejects it with {_text(denials[0])}")
         if not oldest.store.revision <= observed.header.revision <= newest.store.revision:
             raise mismatch(call, "the member was not at that revision")

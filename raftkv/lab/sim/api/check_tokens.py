@@ -7,11 +7,10 @@ A member also forgets it after ``--auth-token-ttl`` without use, a restart, or t
 from math import inf
 
 from raftkv.errors import InvalidAuthToken
-from raftkv.lab.sim.api.check_calls import mismatch
+from raftkv.lab.sim.api.check_calls import IGNORING_TOKENS, mismatch
 from raftkv.lab.sim.api.history import History
 from raftkv.lab.sim.api.record import ApiRecord
 from raftkv.lab.sim.world.calls import ApiCall
-from raftkv.schema.auth import AuthenticateRequest
 
 CHECK = "model token"
 
@@ -26,7 +25,7 @@ class TokenCheck:
         streams = [stream.wire.call for stream in (*record.watch_streams, *record.observers)]
         for call in (*record.calls, *streams):
             has_arrived = call.config is not None
-            if call.metadata.token and has_arrived and not isinstance(call.request, AuthenticateRequest):
+            if call.metadata.token and has_arrived and not isinstance(call.request, IGNORING_TOKENS):
                 self._uses.setdefault((call.member, call.metadata.token), []).append(call)
 
     def run(self) -> None:

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field, replace
 
+from raftkv.schema.cluster import Member
 from raftkv.server.state import dedup
 from raftkv.server.state.cluster_version import FIRST_LEVEL
 from raftkv.server.state.commands import PublishMember, RaiseLevel, RecordStorage, RequestId
@@ -27,6 +28,13 @@ class ClusterModel:
     def is_learner(self, member: int) -> bool:
         """Return whether a member was added as a learner, and has not been promoted."""
         return member in self.members and self.members[member].is_learner
+
+    def listed(self) -> list[Member]:
+        """Return the members as the API lists them."""
+        return [
+            Member(one.id, one.name, list(one.peer_urls), list(one.client_urls), one.is_learner)
+            for one in sorted(self.members.values())
+        ]
 
     def after_configuration(self, context: bytes) -> ClusterModel:
         """Return the records after a configuration entry."""

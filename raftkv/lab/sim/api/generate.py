@@ -23,7 +23,8 @@ from raftkv.lab.sim.scenario import Operation
 from raftkv.lab.workloads.lease import MAX_LEASE_TTL
 from raftkv.lab.workloads.port import OperationWords
 from raftkv.schema.base import FieldSpec, Kind
-from raftkv.schema.kv import Compare, CompareTarget, PutRequest, RequestOp
+from raftkv.schema.election import LeaderKey
+from raftkv.schema.kv import Compare, CompareTarget, PutRequest, RangeRequest, RequestOp
 
 API, SESSIONS = "api", "sessions"
 API_WORKLOADS = (API, SESSIONS)
@@ -34,14 +35,30 @@ KEYS = ("a", "b", "c", "a%00", "ab", "d", "b%ff", "%ff", "e", "f", "g", "h")
 USERS = ("root", "ann", "bob")
 ROLES = ("r1", "r2", "root")
 
+QUEUE_KEYS = ("a/1", "b/1", "b/2")
+"""The keys of drawn elections. No other request names them, so two equal entries have equal calls."""
+
+ODD_STRINGS = {
+    "password": ("p" * 73, "p\N{REPLACEMENT CHARACTER}"),
+    "hashedPassword": ("p2",),
+    "version": ("3.5", "three"),
+}
+"""Strings that a member must refuse, by field. Any other field then names something that does not exist."""
+
+ECHO_SHARES = (0.0, 0.3, 0.6)
+"""Choices for the probability that a key, a lease, a name or a revision is the one that was drawn last."""
+
 WEIGHTS = {
     "range": 20, "put": 25, "delete": 5, "txn": 25, "compact": 2,
     "grant": 5, "revoke": 1.5, "keepalive": 2, "ttl": 3, "leases": 1,
     "fill": 4, "scan": 3, "get": 8, "set": 20, "renew": 2, "hashkv": 0.5, "status": 0.5,
+    "range-stream": 1, "stream": 2, "member-list": 1, "leader": 1, "proclaim": 1, "resign": 0.3,
+    "unlock": 0.3, "downgrade": 0.7, "health": 0.2, "health-watch": 0.2,
 }  # fmt: skip
 """Relative frequencies of the requests that every seed may use.
 
-``fill`` is a txn of many puts, and ``scan`` a wide range. ``get`` and ``set`` are a plain range and put.
+``fill`` is a txn of many puts, ``scan`` a wide range, and ``stream`` one in chunks. ``get`` and ``set`` are a
+plain range and put.
 """
 
 AUTH_WEIGHTS = {verb: 0.8 for verb in REQUESTS if verb.startswith(("auth-", "user-", "role-"))} | {
@@ -50,13 +67,19 @@ AUTH_WEIGHTS = {verb: 0.8 for verb in REQUESTS if verb.startswith(("auth-", "use
 }  # fmt: skip
 
 DENSE_WEIGHTS = {
-    "compact": 5, "revoke": 2, "keepalive": 4, "fill": 5, "scan": 8,
+    "compact": 5, "revoke": 2, "keepalive": 5, "ttl": 6, "fill": 5, "scan": 8,
     "hashkv": 2, "hash": 0.3, "status": 1, "defragment": 0.3, "backup": 0.4,
 }  # fmt: skip
 """The frequencies that differ in a dense run."""
 
 DENSE_REQUESTS, DENSE_CLIENTS, DENSE_BEAT_SECONDS = 500, 6, 0.2
 """The clients of a dense run all send a burst at every beat, so that their requests overlap."""
+
+EDGE_REQUESTS, EDGE_ODD_SHARE = 200, 0.3
+"""A dense run also has this many *edge* requests: any verb is as likely, and odd choices are frequent."""
+
+OVERSIZED_PUT = ("put", "key=a", "value=*2100000")
+"""A request that is too large for a member to read."""
 
 COMPACTION_RACES = 8
 """The number of times that a dense run compacts the revisions which long reads are using."""
@@ -65,13 +88,14 @@ VOLLEY_VERBS = ("keepalive", "keepalive", "renew", "ttl", "grant", "revoke", "ge
 VOLLEYS, VOLLEY_REQUESTS, FIRST_VOLLEY_CLIENT = 12, 5, 160
 """A *volley* is several requests that reach a member together, so that it may batch them. "" mixes kinds."""
 
-ROOT_VERBS = ("alarm", "compact", "hash", "hashkv", "defragment", "backup", *AUTH_WEIGHTS)
+ROOT_VERBS = ("alarm", "compact", "hash", "hashkv", "defragment", "backup", "downgrade", *AUTH_WEIGHTS)
 
 AUTH_SHARE, ALARM_SHARE = 0.4, 0.3
 """The fractions of ``api`` seeds with users and with alarms."""
 
 PRESENCE = {
     **dict.fromkeys(("key", "name", "user", "role", "perm", "ID", "TTL", "value", "password"), 0.98),
+    **dict.fromkeys(("leader", "version"), 0.98),
     **dict.fromkeys(("result", "target", "permType", "action", "alarm", "keys"), 0.8),
     **dict.fromkeys(("range_end", "start_revision", "prev_kv"), 0.5),
     **dict.fromkeys(("ignore_value", "ignore_lease", "count_only"), 0.08),
@@ -89,14 +113,25 @@ ODD_SHARE = 0.02
 EARLY_REVISION_SHARE = 0.06
 """The probability of one of the first revisions, which border on 0, meaning "now"."""
 
+ANCHORED_SHARE = 0.35
+"""The probability of a revision at or next to the compact revision, or one of the request's key."""
+
+NUMBERS = (1, 1, 2, 2, 3, 4)
+"""Choices for a number such as a lease id or a limit."""
+
+LONG_PADDING = "*800"
+"""Makes an odd key or value too long for the small ``max-request-bytes`` of some seeds."""
+
+TOO_MANY_COMPARES = 129
+
 INVALID_TXN_SHARE = 0.15
 """The probability that an invalid txn is kept. Most random ones write a key twice."""
 
 LARGE_TXN_SHARE, LARGE_TXN_PUTS = 0.08, 24
 """The fraction of ``fill`` txns with so many puts that a member decodes and answers them in time slices."""
 
-DISARM_SHARE = 0.7
-"""The fraction of alarm requests that clear an alarm, so that alarms do not block most of the run."""
+ALARM_CHANGE_SHARE, RAISE_SHARE = 0.7, 0.12
+"""The fraction of alarm requests that are valid changes, and of those that raise one and so block writes."""
 
 CONSISTENT_PUT_SHARE = 0.9
 """The fraction of puts that leave out the value or the lease if they ask to ignore it."""
@@ -138,11 +173,13 @@ def _strings_for(cls: type, name: str) -> tuple[str, ...]:
     """Return the choices for the string field ``name`` of a request."""
     if name == "hashedPassword":
         return (ENCODED_HASH, ENCODED_HASH, "p2")  # the last one is malformed
+    if name == "version":
+        return ("3.4", "3.4.0", "3.3")
     if name == "password":
         # The setup gives every user "p1", so that one is twice as likely.
         return ("p1", "p1", "p2")
     is_role = name == "role" or cls.__name__.startswith("AuthRole")
-    return ROLES if is_role else USERS
+    return ROLES if is_role else (*USERS, "eve")  # she has no password
 
 
 class RequestGenerator:
@@ -159,6 +196,8 @@ class RequestGenerator:
         self._token_share = random.choice((0.1, 0.5, 0.9))
         self._timeout_share = random.choice((0, 0.05, 0.3))
         self._require_leader_share = random.choice((0, 0.05, 0.3))
+        self._echo_share = random.choice(ECHO_SHARES)
+        self._last: dict[str, Any] = {}  # see ``_pick``
         self._presence: dict[str, float] = {}  # by field: this seed's probability that it is set
         weights = dict(WEIGHTS)
         if auth:
@@ -168,6 +207,7 @@ class RequestGenerator:
         if dense:
             weights |= DENSE_WEIGHTS
         self._verbs = list(weights)
+        self._edge_verbs = [verb for verb in weights if verb in REQUESTS and specs_of(REQUESTS[verb])]
         # Each seed makes some verbs rare and others frequent.
         seed_weights = [weight * random.choice((0.2, 1, 1, 2)) for weight in weights.values()]
         self._cumulative = list(accumulate(seed_weights))
@@ -177,13 +217,29 @@ class RequestGenerator:
         verb = verb or self._random.choices(self._verbs, cum_weights=self._cumulative)[0]
         if words := self._composed(verb):
             return words
-        if verb == "alarm" and self._random.random() < DISARM_SHARE:
+        if verb == "alarm" and not self._is_odd() and self._random.random() < ALARM_CHANGE_SHARE:
             kind, member = self._random.choice(("nospace", "corrupt")), self._random.choice((0, 0, 1))
-            return (verb, "action=deactivate", f"alarm={kind}", f"memberID={member}")
+            action = "activate" if self._random.random() < RAISE_SHARE else "deactivate"
+            return (verb, f"action={action}", f"alarm={kind}", f"memberID={member}")
         while True:  # most invalid txns are drawn again
             words = (verb, *self._fields(REQUESTS[verb]))
-            if verb != "txn" or self._random.random() < INVALID_TXN_SHARE or _is_valid(words):
+            keeps_invalid = self._odd_share == EDGE_ODD_SHARE or self._random.random() < INVALID_TXN_SHARE
+            if verb != "txn" or keeps_invalid or _is_valid(words):
                 return words
+
+    def edge_call(self) -> OperationWords:
+        """Draw an *edge* request with its metadata. Rare verbs and refusals would otherwise seldom meet."""
+        usual_share, self._odd_share = self._odd_share, EDGE_ODD_SHARE
+        words = self.request(self._random.choice(self._edge_verbs))
+        self._odd_share = usual_share
+        return (*words, *self.metadata(words[0]))
+
+    def _pick[T](self, kind: str, choices: Sequence[T]) -> T:
+        """Draw a key, a lease or the like. It may repeat the last of its ``kind``, so that requests meet."""
+        if kind not in self._last or self._random.random() >= self._echo_share:
+            self._last[kind] = self._random.choice(choices)
+        picked: T = self._last[kind]
+        return picked
 
     def _composed(self, verb: str) -> OperationWords:
         """Draw a request whose main fields must not be left to chance. Return () for any other verb.
@@ -197,11 +253,25 @@ class RequestGenerator:
             case "scan":
                 other_fields = self._fields(REQUESTS["range"], omitted=["key", "range_end"])
                 return ("range", "key=a", "range_end=z", *other_fields)
+            case "stream":
+                unsupported = [
+                    name for name in specs_of(RangeRequest) if name.startswith(("sort", "min", "max"))
+                ]
+                other_fields = self._fields(RangeRequest, omitted=["key", "range_end", *unsupported])
+                return ("range-stream", "key=a", "range_end=z", *other_fields)
+            case "unlock":
+                return (verb, f"key={random.choice(QUEUE_KEYS)}")
+            case "leader":
+                return (verb, f"name={random.choice('abE')}")  # E is the sessions' election
             case "get":
-                return ("range", f"key={random.choice(self._keys)}")
+                return ("range", f"key={self._pick('key', self._keys)}")
             case "set":
                 self._values += 1
-                return ("put", f"key={random.choice(self._keys)}", f"value=v{self._values}{self._padding}")
+                return (
+                    "put",
+                    f"key={self._pick('key', self._keys)}",
+                    f"value=v{self._values}{self._padding}",
+                )
             case "renew":
                 lease_ids = random.choices(("1", "2", "3", "4"), k=random.randint(2, 5))
                 return (verb, *lease_ids)
@@ -273,12 +343,16 @@ class RequestGenerator:
             if not is_usually_set:
                 presence *= self._random.choice((0.2, 1, 1, 1.8))
             self._presence[name] = presence
-        return self._random.random() < self._presence[name]
+        return self._random.random() < self._presence[name] and not self._is_odd()
 
     def _fields(self, cls: Any, depth: int = 0, *, omitted: Sequence[str] = ()) -> list[str]:
         """Draw the fields of a message of class ``cls``, which is nested in ``depth`` txn operations."""
         if cls is RequestOp:
             return self._operation(depth)
+        if cls is LeaderKey:  # with the revision 0, a proclamation creates its key
+            key, lease = self._random.choice(QUEUE_KEYS), self._pick("number", NUMBERS)
+            revision = self._random.choice(("@create", "@create", "@", "0"))
+            return [f"name={key[0]}", f"key={key}", f"rev={revision}", f"lease={lease}"]
         specs = specs_of(cls)
         names = [name for name, spec in specs.items() if not spec.oneof and name not in omitted]
         names = [name for name in names if specs[name].repeated or self._is_set(name)]
@@ -325,6 +399,9 @@ class RequestGenerator:
         """Draw the words of one field of ``cls``. A repeated field occurs any small number of times."""
         if not spec.repeated:
             count = 1
+        elif spec.name == "compare" and depth == 0 and self._is_odd():
+            yield from ("compare{", "key=a", "}") * TOO_MANY_COMPARES
+            return
         elif spec.kind is Kind.ENUM or spec.name == "compare":  # a watch's filters, or a txn's compares
             count = self._random.choice((0, 0, 0, 1, 1, 2))
         else:
@@ -348,37 +425,55 @@ class RequestGenerator:
             members: Any = spec.of
             return UNKNOWN_ENUM_VALUE if self._is_odd() else choice(list(members)).name.lower()
         if name.endswith("revision"):
-            return self._revision()
-        if name == "value":
-            if cls is PutRequest:
-                self._values += 1
-            age = choice((0, 0, 1, 2, 5))  # a recent value, so that some compares hold
-            return f"v{max(0, self._values - age)}{self._padding}"
-        if name == "key":
-            return "%00" if self._random.random() < LOWEST_KEY_SHARE else choice(self._keys)
-        if name == "range_end":  # "%00" is unbounded
-            return choice(("%00", "%00", "z", "z", "c", choice(self._keys), choice(self._keys)))
+            return self._revision(has_key="key" in specs_of(cls))
+        if name == "version" and cls is Compare:
+            return choice(("@version", "@version", "@version-1", "1", "2"))
+        if spec.kind is Kind.BYTES:
+            return self._bytes(cls, name)
         if spec.kind is Kind.STRING:
-            return choice(_strings_for(cls, name))
+            strings = _strings_for(cls, name)
+            return (
+                choice(ODD_STRINGS.get(name, ("nobody",)))
+                if self._is_odd()
+                else self._pick(strings[0], strings)
+            )
         if name == "TTL":
             extreme, usual = (-1, MAX_LEASE_TTL + 1, MAX_LEASE_TTL), (1, 2, 3, 4, 600, 600)
             return choice(extreme if self._is_odd() else usual)
         if name == "memberID":
             return choice((0, 1))
-        return -1 if self._is_odd() else choice((1, 1, 2, 2, 3, 4))  # such as a lease id or a limit
+        return -1 if self._is_odd() else self._pick("number", NUMBERS)
 
-    def _revision(self) -> str:
-        """Draw a revision: usually near the latest one, and sometimes an early or invalid one.
+    def _bytes(self, cls: type, name: str) -> str:
+        """Draw a value, a key or the end of a range."""
+        choice = self._random.choice
+        if name == "value":
+            if cls is PutRequest:
+                self._values += 1
+            age = choice((0, 0, 1, 2, 5))  # a recent value, so that some compares hold
+            return f"v{max(0, self._values - age)}{LONG_PADDING if self._is_odd() else self._padding}"
+        if name == "key":
+            if self._is_odd():
+                return f"c{LONG_PADDING}"
+            return "%00" if self._random.random() < LOWEST_KEY_SHARE else self._pick(name, self._keys)
+        assert name == "range_end", f"{cls.__name__}.{name} needs a pool of values"
+        # "%00" is unbounded.
+        return choice(("%00", "%00", "z", "z", "c", choice(self._keys), choice(self._keys)))
 
-        In a script, ``@`` is the latest revision that a client has seen, and ``@-2`` is two before it.
+    def _revision(self, *, has_key: bool = False) -> str:
+        """Draw a revision: usually near one that matters in the state, and sometimes an early or invalid one.
+
+        Those are the latest one (``@``), the compact revision, and those of the request's key. See ``text``.
         """
         if self._is_odd():
             return self._random.choice(("-1", "-2", "0", "1", "@+1000"))
         if self._random.random() < EARLY_REVISION_SHARE:
             return self._random.choice(("1", "1", "2", "3"))
-        return self._random.choice(
-            ("@", "@", "@-1", "@-1", "@-2", "@-3", "@-5", "@-10", "@-40", "@+1", "@+2")
-        )
+        if self._random.random() < ANCHORED_SHARE:
+            anchor = self._random.choice(("@compact", "@mod", "@mod", "@create")) if has_key else "@compact"
+            return anchor + self._random.choice(("", "", "-1", "+1"))
+        latest = ("@", "@", "@-1", "@-1", "@-2", "@-3", "@-5", "@-10", "@-40", "@+1", "@+2")
+        return self._pick("revision", latest)
 
 
 def _is_valid(words: OperationWords) -> bool:
@@ -412,7 +507,7 @@ def generate_operations(
 
 def generate_dense_operations(random: Random, end: float, nodes: int) -> tuple[Operation, ...]:
     """Generate the operations of a short ``api`` run with overlapping requests, which ends at ``end``."""
-    has_auth, has_alarms = random.random() < 0.5, random.random() < 0.5
+    has_auth, has_alarms = random.random() < 0.6, random.random() < 0.5
     requests = RequestGenerator(random, auth=has_auth, alarms=has_alarms, dense=True)
     found = list(_administration(random, requests, end, nodes))
     has_slow_reads = random.random() < 0.8
@@ -430,10 +525,12 @@ def generate_dense_operations(random: Random, end: float, nodes: int) -> tuple[O
         if not is_early_compaction:
             found.append(operation)
     found += _volleys(random, requests, end - 1, nodes)
+    found.append(Operation(round(random.uniform(1, end), 3), SETUP_CLIENT, "n1", OVERSIZED_PUT))
     for number in range(1, nodes + 1):  # whichever member installs a snapshot, it has a synced watcher
         words = ("watch", "key=a", "range_end=z", *_as_root(requests))
         found.append(Operation(1.0, SETUP_CLIENT, f"n{number}", words))
-    sessions = [_watch_session, _busy_stream, random.choice((_busy_stream, _watch_session)), _lapsing_waiter]
+    sessions: list[Session] = [_watch_session, _busy_stream, _lapsing_waiter]
+    sessions.append(random.choice((_busy_stream, _watch_session, _observer)))
     found += _sessions(random, requests, sessions, end - 1, nodes)
     return tuple(sorted(found, key=lambda operation: operation.at))
 
@@ -453,11 +550,15 @@ def _bursts(random: Random, requests: RequestGenerator, end: float, nodes: int) 
     The *beats* are regular instants. Requests that share one overlap, which makes the run dense.
     """
     beats = int((end - 1) / DENSE_BEAT_SECONDS)
-    for _ in range(DENSE_REQUESTS):
-        at = round(1 + DENSE_BEAT_SECONDS * random.randrange(beats), 3)
+    count = DENSE_REQUESTS + EDGE_REQUESTS
+    for beat in sorted(
+        random.choices(range(beats), k=count)
+    ):  # in order, since a request echoes the last one
+        at = round(1 + DENSE_BEAT_SECONDS * beat, 3)
         client = random.randint(1, DENSE_CLIENTS)
         member = client % nodes + 1  # always the same, so that one slow member blocks few clients
-        yield Operation(at, f"c{client}", f"n{member}", requests.call())
+        is_edge = random.randrange(count) < EDGE_REQUESTS
+        yield Operation(at, f"c{client}", f"n{member}", requests.edge_call() if is_edge else requests.call())
 
 
 def _administration(
@@ -565,6 +666,11 @@ def _setup(requests: RequestGenerator) -> Iterator[OperationWords]:
         lines += ["role-grant name=r1 perm{ permType=readwrite key=a range_end=c }"]
         lines += ["role-grant name=r1 perm{ permType=readwrite key=E range_end=M }"]  # the sessions' keys
         lines += ["role-grant name=r2 perm{ permType=readwrite key=b range_end=%00 }"]
+        lines += [
+            "role-grant name=r2 perm{ permType=write key=a }",
+            "user-add name=eve options{ no_password }",
+        ]
+        lines += ["role-grant name=r2 perm{ permType=read key=ab }"]
         lines += [*(" ".join(requests.request("role-grant")) for _ in range(3)), "auth-enable"]
     return (tuple(line.split()) for line in lines)
 

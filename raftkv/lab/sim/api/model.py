@@ -3,6 +3,7 @@
 ``State`` is the replicated state after one entry. ``history.py`` runs the committed log through it.
 """
 
+import re
 from collections.abc import Callable, Iterator
 from copy import copy
 from dataclasses import dataclass
@@ -11,10 +12,14 @@ from typing import Any
 from raftkv import errors
 from raftkv.lab.sim.api.auth_model import AuthModel, require
 from raftkv.lab.sim.api.cluster_model import ClusterModel
+from raftkv.lab.sim.api.election_model import WITH_LEADER_KEY
 from raftkv.lab.sim.api.store_model import UNBOUNDED, StoreModel, compares, inside
+from raftkv.lab.sim.world.wire import HealthWatchRequest, RangeStreamRequest
 from raftkv.lab.workloads.lease import MAX_LEASE_TTL
 from raftkv.schema import auth
 from raftkv.schema.auth import PermissionType
+from raftkv.schema.cluster import MemberListRequest, MemberListResponse
+from raftkv.schema.health import HealthCheckRequest, HealthCheckResponse, ServingStatus
 from raftkv.schema.kv import (
     CompactionRequest,
     CompactionResponse,
@@ -24,12 +29,22 @@ from raftkv.schema.kv import (
     RequestOp,
     ResponseHeader,
     ResponseOp,
+    SortOrder,
     SortTarget,
     TxnRequest,
     TxnResponse,
 )
 from raftkv.schema.lease import LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest, LeaseRevokeResponse
-from raftkv.schema.maintenance import AlarmAction, AlarmMember, AlarmRequest, AlarmResponse, AlarmType
+from raftkv.schema.maintenance import (
+    AlarmAction,
+    AlarmMember,
+    AlarmRequest,
+    AlarmResponse,
+    AlarmType,
+    DowngradeAction,
+    DowngradeRequest,
+    DowngradeResponse,
+)
 from raftkv.server.state.commands import (
     Command,
     GrantToken,
@@ -37,6 +52,8 @@ from raftkv.server.state.commands import (
 
 NESTED_OPS_FACTOR = 8
 """Limit on all operations and compares of a txn, as a multiple of ``--max-txn-ops``."""
+
+VERSION = re.compile(r"[0-9]{1,18}\.[0-9]{1,18}(\.[0-9]{1,18}(-[0-9A-Za-z.-]*)?(\+[0-9A-Za-z.-]*)?)?")
 
 READ, WRITE = PermissionType.READ, PermissionType.WRITE
 
@@ -92,9 +109,15 @@ def _validate_fields(request: Any, max_txn_ops: int) -> None:
     require(request is not None, errors.KeyNotFound)
     if isinstance(request, RangeRequest | PutRequest | DeleteRangeRequest):
         require(request.key, errors.EmptyKey)
+    require(not isinstance(request, WITH_LEADER_KEY) or request.leader, errors.LeaderKeyMissing)
     match request:
         case RangeRequest():
             require(request.sort_target in list(SortTarget), errors.InvalidSortOption)
+            if isinstance(request, RangeStreamRequest):
+                _validate_stream(request)
+        case DowngradeRequest(action, version):
+            require(action in list(DowngradeAction), errors.UnknownAction)
+            require(action == DowngradeAction.CANCEL or VERSION.fullmatch(version), errors.WrongVersionFormat)
         case PutRequest():
             require(not (request.ignore_value and request.value), errors.ValueProvided)
             require(not (request.ignore_lease and request.lease), errors.LeaseProvided)
@@ -109,6 +132,15 @@ def _validate_fields(request: Any, max_txn_ops: int) -> None:
             require(all(compare.key for compare in conditions), errors.EmptyKey)
             for op in (*success, *failure):
                 _validate_fields(request_of(op), max_txn_ops - longest)
+
+
+def _validate_stream(request: RangeRequest) -> None:
+    """Raise the error of a range that cannot be streamed: chunks come in key order, and unfiltered."""
+    require(request.sort_order in list(SortOrder), errors.InvalidSortOption)
+    is_in_key_order = request.sort_target == SortTarget.KEY and request.sort_order != SortOrder.DESCEND
+    require(is_in_key_order, errors.StreamCannotSort)
+    require(not (request.min_mod_revision or request.max_mod_revision), errors.StreamCannotFilter)
+    require(not (request.min_create_revision or request.max_create_revision), errors.StreamCannotFilter)
 
 
 def _check_duplicate_keys(branch: list[RequestOp]) -> tuple[list[bytes], list[DeleteRangeRequest]]:
@@ -183,7 +215,7 @@ class State:
 
     def check_alarms(self, request: Any) -> None:
         """Raise the error with which an alarm blocks a write."""
-        if self.alarms and not isinstance(request, AlarmRequest | GrantToken) and not _is_auth(request):
+        if self.alarms and not isinstance(request, AlarmRequest | GrantToken) and not is_auth(request):
             require(not self.has_alarm(AlarmType.CORRUPT), errors.ClusterCorrupt)
             require(not adds_data(request), errors.QuotaExceeded)
 
@@ -219,14 +251,21 @@ class State:
         return all(self.auth.allows(user, access, key) for key in self.keys_of(lease))
 
     def read(self, request: Any, user: str) -> Any:
-        """Answer a range, a read-only txn, or a query for alarms, users or roles."""
+        """Answer a request that changes nothing, such as a range, or a query for alarms, users or members."""
+        if isinstance(request, HealthCheckRequest):
+            return _health(request)
+        if isinstance(request, DowngradeRequest):
+            return self._downgrade(request)
+        if isinstance(request, MemberListRequest):
+            self.auth.check_user(user)
+            return MemberListResponse(ResponseHeader(), self.cluster.listed())
         if isinstance(request, AlarmRequest):
             wants_all = request.alarm == AlarmType.NONE
             found = [
                 (kind, member) for kind, member in sorted(self.alarms) if wants_all or kind == request.alarm
             ]
             return AlarmResponse(self.header, [AlarmMember(member, kind) for kind, member in found])
-        if _is_auth(request):
+        if is_auth(request):
             return self.auth.read(request, user, self.header)
         self.authorize(request, user)
         if isinstance(request, RangeRequest):
@@ -235,6 +274,14 @@ class State:
         branch = request.success if succeeded else request.failure
         responses = [ResponseOp(response_range=self.store.range(op.request_range)) for op in branch]
         return TxnResponse(self.header, succeeded, responses)
+
+    def _downgrade(self, request: DowngradeRequest) -> DowngradeResponse:
+        """Answer a valid request to downgrade, which raftkv validates as etcd 3.5 does, but never begins."""
+        require(request.action != DowngradeAction.CANCEL, errors.NoDowngrade)
+        major, minor = map(int, re.findall("[0-9]+", request.version)[:2])
+        require((major, minor) == (3, 4), errors.InvalidDowngradeTarget)
+        require(request.action == DowngradeAction.VALIDATE, errors.DowngradeImpossible)
+        return DowngradeResponse(self.header, "3.5.0")
 
     def write(self, command: Command, index: int) -> Any:
         """Apply a client's command and return its response."""
@@ -291,7 +338,16 @@ class State:
         return [AlarmMember(request.memberID, request.alarm)]
 
 
-def _is_auth(request: Any) -> bool:
+def _health(request: HealthCheckRequest) -> HealthCheckResponse:
+    """Answer a health check. Only the server as a whole, which has the empty name, is known."""
+    if not request.service:
+        return HealthCheckResponse(ServingStatus.SERVING)
+    require(isinstance(request, HealthWatchRequest), errors.UnknownService)
+    return HealthCheckResponse(ServingStatus.SERVICE_UNKNOWN)
+
+
+def is_auth(request: Any) -> bool:
+    """Return whether a request belongs to the Auth service."""
     return type(request).__module__ == auth.__name__
 
 

@@ -170,7 +170,8 @@ class ApiRecord:
         expired_on_arrival = isinstance(result, DeadlineExceeded) and call.metadata.timeout_seconds == 0
         if not isinstance(result, RaftKvError):
             call.result = result
-            self.revision = max(self.revision, result.header.revision if result.header else 0)
+            if header := getattr(result, "header", None):
+                self.revision = max(self.revision, header.revision)
         elif is_definite(result) or expired_on_arrival:
             call.result = result
         if isinstance(result, AuthenticateResponse):

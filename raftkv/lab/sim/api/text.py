@@ -3,24 +3,30 @@
 ``txn compare{ key=a target=mod mod_revision=@-2 } success{ request_put{ key=a value=v1 prev_kv } }``
 
 A flag is its bare name, and a repeated field is given several times. Bytes are percent-encoded (``%00``).
-``@``, ``@-2`` and ``@+1`` are relative to the highest revision that any client has seen. ``*N`` after a value
-pads it to N bytes. The words ``as=``, ``token=``, ``timeout=`` and ``require-leader`` are metadata.
+``@``, ``@-2`` and ``@+1`` are relative to the highest revision that any client has seen. Likewise,
+``@compact`` is the committed compact revision, and ``@create``, ``@mod`` and ``@version`` are those of the
+``key`` before them, or 0. ``*N`` after a value pads it to N bytes. The words ``as=``, ``token=``,
+``timeout=`` and ``require-leader`` are metadata.
 """
 
+import re
 from collections.abc import Iterator, Mapping
 from functools import cache
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import unquote_to_bytes
 
 from raftkv.errors import ConfigError
+from raftkv.lab.sim.api.store_model import StoreModel
 from raftkv.lab.sim.scenario import parse_seconds
 from raftkv.lab.sim.world.calls import NO_METADATA, Metadata
+from raftkv.lab.sim.world.wire import HealthWatchRequest, RangeStreamRequest
 from raftkv.lab.workloads.port import OperationWords
-from raftkv.schema import auth, kv, lease, maintenance, watch
+from raftkv.schema import auth, cluster, election, health, kv, lease, lock, maintenance, watch
 from raftkv.schema.base import FieldSpec, Kind, fields_of
 
 REQUESTS: dict[str, type] = {
     "range": kv.RangeRequest,
+    "range-stream": RangeStreamRequest,
     "put": kv.PutRequest,
     "delete": kv.DeleteRangeRequest,
     "txn": kv.TxnRequest,
@@ -36,6 +42,14 @@ REQUESTS: dict[str, type] = {
     "hashkv": maintenance.HashKVRequest,
     "defragment": maintenance.DefragmentRequest,
     "backup": maintenance.SnapshotRequest,
+    "downgrade": maintenance.DowngradeRequest,
+    "member-list": cluster.MemberListRequest,
+    "health": health.HealthCheckRequest,
+    "health-watch": HealthWatchRequest,
+    "unlock": lock.UnlockRequest,
+    "leader": election.LeaderRequest,
+    "proclaim": election.ProclaimRequest,
+    "resign": election.ResignRequest,
     "login": auth.AuthenticateRequest,
     "auth-enable": auth.AuthEnableRequest,
     "auth-disable": auth.AuthDisableRequest,
@@ -98,8 +112,12 @@ def parse_metadata(words: OperationWords, tokens: Mapping[str, str]) -> Metadata
     return metadata
 
 
-def parse_request(words: OperationWords, revision: int) -> Any:
-    """Build the request that ``words`` describe; ``@`` stands for ``revision``. Raises ConfigError."""
+def parse_request(words: OperationWords, revision: int, store: StoreModel | None = None) -> Any:
+    """Build the request that ``words`` describe. Raises ConfigError.
+
+    ``@`` stands for ``revision``. Names such as ``@mod`` refer to ``store``, by default an empty one.
+    """
+    anchors = _Anchors(revision, store or StoreModel())
     verb, *fields = words
     if verb not in REQUESTS:
         raise ConfigError(f"unknown operation {verb!r}; the requests are {', '.join(REQUESTS)}")
@@ -109,15 +127,39 @@ def parse_request(words: OperationWords, revision: int) -> Any:
         if word == "}":
             messages.pop()
         elif not is_metadata(word):
-            messages += _set_field(messages[-1], word, revision)
+            messages += _set_field(messages[-1], word, anchors)
         if not 0 < len(messages) <= MAX_DEPTH:
             break
     if len(messages) != 1:
         raise ConfigError(f"the braces do not match, or are nested more than {MAX_DEPTH} deep")
+    if isinstance(request, election.ProclaimRequest) and request.leader and not request.leader.lease:
+        raise ConfigError("give the leader a lease, as in leader{ key=E/1 rev=@create lease=1 }")
     return request
 
 
-def _set_field(message: Any, word: str, revision: int) -> list[Any]:
+class _Anchors(NamedTuple):
+    """The state to which numbers with ``@`` are relative."""
+
+    revision: int
+    store: StoreModel
+
+    def number(self, text: str, key: bytes) -> int:
+        """Return the value of a text such as ``@mod-1`` in a message with ``key``. Raises ValueError."""
+        if (found := re.fullmatch("@(compact|create|mod|version|)(.*)", text)) is None:
+            raise ValueError(text)
+        name, offset = found.groups()
+        pair = self.store.now.get(key) or kv.KeyValue()
+        by_name = {
+            "": self.revision,
+            "compact": self.store.compact_revision,
+            "create": pair.create_revision,
+            "mod": pair.mod_revision,
+            "version": pair.version,
+        }
+        return max(0, by_name[name] + int(offset or 0))
+
+
+def _set_field(message: Any, word: str, anchors: _Anchors) -> list[Any]:
     """Set the field that a word names. Return a list with the sub-message that it opens, if any."""
     name, _, text = word.removesuffix("{").partition("=")
     specs = specs_of(message.__class__)
@@ -133,7 +175,7 @@ def _set_field(message: Any, word: str, revision: int) -> list[Any]:
             f"{word!r}: only one field of {spec.oneof} may be set; give each its own NAME{{ ... }}"
         )
     try:
-        value = _value(spec, text, revision)
+        value = _value(spec, text, anchors, getattr(message, "key", b""))
     except KeyError, ValueError:
         raise ConfigError(f"{text!r} is not a valid {name}") from None
     if spec.repeated:
@@ -143,7 +185,7 @@ def _set_field(message: Any, word: str, revision: int) -> list[Any]:
     return [value] if spec.kind is Kind.MESSAGE else []
 
 
-def _value(spec: FieldSpec, text: str, revision: int) -> Any:
+def _value(spec: FieldSpec, text: str, anchors: _Anchors, key: bytes) -> Any:
     """Convert the text after a field's "=" to its value. Raises KeyError or ValueError."""
     field_class: Any = spec.of
     match spec.kind:
@@ -159,11 +201,7 @@ def _value(spec: FieldSpec, text: str, revision: int) -> Any:
             return unquote_to_bytes(text).ljust(padded_bytes, b".")
         case Kind.ENUM if not text.isdigit():
             return int(field_class[text.upper()])
-    if text.startswith("@"):
-        offset = int(text.removeprefix("@") or 0)
-        number = max(0, revision + offset)
-    else:
-        number = int(text)
+    number = anchors.number(text, key) if text.startswith("@") else int(text)
     lowest = -(2**63) if spec.kind is Kind.INT64 else 0
     return _within(number, low=lowest, high=2**63 - 1)
 

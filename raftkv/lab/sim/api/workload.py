@@ -55,7 +55,7 @@ class ApiClient:
         if self._run_session(words, metadata, port.member, port.remarks):
             port.requests += 1
             return Outcome.OK
-        request = parse_request(words, self._record.revision)
+        request = parse_request(words, self._record.revision, history_of(self._record.world).states[-1].store)
         port.requests += 1
         if verb in STREAM_VERBS:
             self._sessions.send(request, metadata, port.member, port.remarks)

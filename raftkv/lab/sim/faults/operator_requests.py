@@ -4,21 +4,28 @@ An unsafe request must be refused, a refused one must change nothing, and the re
 true. Each request puts a tag in the client URLs of its change, which no check of raftkv reads, so that its
 log entry can be recognized.
 
-The faults ``add``, ``promote`` and ``remove`` are *forced* requests. They go to the leader and skip
-``--strict-reconfig-check`` and the read barrier, which would stop most changes during other faults.
+The faults ``add``, ``promote`` and ``remove`` are *forced* requests. They go to the leader's service, and
+skip gRPC, ``--strict-reconfig-check`` and the read barrier, which would stop most changes during faults.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Coroutine, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, cast
 
 from raftkv import errors
+from raftkv.lab.sim.api.auth_model import ROOT
+from raftkv.lab.sim.api.generate import USERS
+from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.faults.driver import MEMBER, Driver, Effect, fault_kind, one_of, per_run
 from raftkv.lab.sim.faults.member_list import MemberList, change_in
 from raftkv.lab.sim.scenario import Fault, member_number
+from raftkv.lab.sim.world.calls import ApiCall, Metadata
 from raftkv.lab.sim.world.members import Member, peer_url
+from raftkv.lab.sim.world.wire import UNARY_METHODS
 from raftkv.lab.sim.world.world import MAX_LEARNERS
+from raftkv.lab.workloads.port import NotSent
 from raftkv.raft import ChangeKind, Entry, EntryKind, Part, Role
 from raftkv.schema import cluster
 from raftkv.schema.kv import CompactionRequest
@@ -30,6 +37,7 @@ from raftkv.server.service.kv import KvService
 from raftkv.server.service.maintenance import MaintenanceService
 from raftkv.server.state.auth import store
 from raftkv.server.state.membership import MemberChange, MemberChangeKind, MemberInfo
+from raftkv.text.values import plain
 
 UNSAFE = "unsafe request accepted"
 WRONG_REFUSAL = "wrong refusal"
@@ -55,6 +63,9 @@ INVALID = (
 )
 """Refusals that state a fact about the member list, which must have been true during the request."""
 
+BAD_URLS: dict[str, tuple[str, ...]] = {"no-url": (), "bad-url": ("nowhere",)}
+"""The words that give a member invalid peer URLs, in place of the member whose URL it should get."""
+
 MAX_PENDING = 2
 """Changes of the voters that may be undecided together. More are not sent, since healing could not plan."""
 
@@ -77,6 +88,8 @@ class _Request:
     target: MemberInfo
     first_list: int
     is_forced: bool
+    has_bad_urls: bool
+    call: ApiCall | None = None  # unless it is forced
     refusal: errors.RaftKvError | None = None
     idle_refusals: int = 0
 
@@ -87,13 +100,16 @@ class Operator:
 
     def __init__(self, driver: Driver) -> None:
         self._world, self._may_change, self._pending = driver.world, driver.may_change, driver.pending_changes
+        self._max_learners = int(self._world.scenario.options.get("max-learners", MAX_LEARNERS))
         self._requests: dict[tuple[str, ...], _Request] = {}  # by tag
         self._lists: list[MemberList] = []  # after each committed configuration entry
         self._list_at: dict[int, MemberList] = {}
 
     # ---------------------------------------------------------------- membership
 
-    def request_change(self, member: Member, words: Sequence[str], *, is_forced: bool = False) -> Effect:
+    def request_change(
+        self, member: Member, words: Sequence[str], *, user: str = ROOT, is_forced: bool = False
+    ) -> Effect:
         """Send the membership change ``CHANGE TARGET [URL_OWNER]``, such as ``remove n2``, to a member.
 
         Return whether the fault has an effect. A *forced* change skips ``--strict-reconfig-check``, and has
@@ -111,7 +127,9 @@ class Operator:
             return False
         has_url = change in (MemberChangeKind.ADD, MemberChangeKind.UPDATE)
         url_owner = words[-1]  # the target itself, unless another is named
-        urls = (peer_url(member_number(url_owner)),) if has_url else ()
+        urls: tuple[str, ...] = ()
+        if has_url:
+            urls = BAD_URLS[url_owner] if url_owner in BAD_URLS else (peer_url(member_number(url_owner)),)
         # The tag travels in the change's client URLs, so that its log entry can be recognized.
         tag = (f"request {len(self._requests)}",)
         request = self._requests[tag] = _Request(
@@ -121,34 +139,30 @@ class Operator:
             target=MemberInfo(number, "", urls, client_urls=tag, is_learner=kind is ChangeKind.ADD_LEARNER),
             first_list=len(self._lists) - 1,
             is_forced=is_forced,
+            has_bad_urls=has_url and url_owner in BAD_URLS,
         )
         if changes_voters:
             self._pending[request] = kind, number
-        task = self._world.loop.create_task(self._change(request))
+        task = self._world.loop.create_task(self._change(request, user))
         if is_forced:
             return lambda: task.done() and task.result()
         return True
 
-    async def _change(self, request: _Request) -> bool:
-        """Call the member's Cluster service, check the result, and return whether it succeeded."""
-        if (node := request.member.node) is None:
+    async def _change(self, request: _Request, user: str) -> bool:
+        """Send a request to its member, check the result, and return whether it succeeded."""
+        world, message = self._world, _message_of(request)
+        if request.member.node is None:
             self._pending.pop(request, None)
             return False
-        # The service gets a stand-in for the node, so that ``_pass_on`` sees each change that it submits.
-        config = replace(node.config, strict_reconfig_check=not request.is_forced)
-        proxy = _Intercepted(
-            node,
-            config=config,
-            read_barrier=_no_barrier if request.is_forced else node.read_barrier,
-            change_members=partial(self._pass_on, request, node),
-        )
         try:
-            # The clock only goes into a new member's id, which ``_pass_on`` replaces.
-            service = ClusterService(cast("Node", proxy), lambda: 0.0)
-            members = await self._world.call_in(request.member, _call(service, request))
-            self._accepted(request, members)
-        except (errors.RequestError, errors.ProposalDropped) as error:
-            self._refused(request, error, config.max_learners)
+            if request.is_forced:
+                response = await world.call_in(request.member, _as_member(self._serve(request, message)))
+            else:
+                request.call = world.new_call(request.member, message, Metadata(user))
+                response = await self._ask(request.call, partial(self._serve, request))
+            self._accepted(request, response.members)
+        except (errors.RequestError, errors.ProposalDropped, NotSent) as error:
+            self._refused(request, error)
         except errors.RaftKvError:
             if request.is_forced:  # it is in its leader's log or lost; another may still be on its way there
                 self._pending.pop(request, None)
@@ -156,13 +170,61 @@ class Operator:
             return True
         return False
 
+    async def _ask(self, call: ApiCall, serve: Callable[[Any], Coroutine[Any, Any, object]]) -> Any:
+        """Send a call through gRPC, with ``serve`` as its service method. Root must get in, and no other."""
+
+        async def admitted(message: object) -> object:
+            self._check_root(call, since=call.before)
+            return await serve(message)
+
+        call.handler = admitted
+        try:
+            return await self._world.ask(call)
+        except errors.PermissionDenied:
+            if all(self._is_root(call, since=call.before)):
+                detail = (
+                    f"n{call.member} denied the {plain(call.request)} to {call.user}, who may do anything"
+                )
+                self._world.fail(WRONG_REFUSAL, detail, members=(call.member,))
+            raise
+
+    def _is_root(self, call: ApiCall, since: int) -> list[bool]:
+        """Return, for each committed state from an index on, whether a call's user may do everything."""
+        states = history_of(self._world).states
+        return [state.auth.is_unrestricted(call.user) for state in states[min(since, len(states) - 1) :]]
+
+    def _check_root(self, call: ApiCall, since: int) -> None:
+        if not any(self._is_root(call, since)):
+            detail = (
+                f"n{call.member} let the {plain(call.request)} of {call.user} in, who lacks the root role"
+            )
+            self._world.fail(UNSAFE, detail, members=(call.member,))
+
+    async def _serve(self, request: _Request, message: object) -> Any:
+        """Call the member's Cluster service. Its node is a stand-in, so ``_pass_on`` sees each change."""
+        node = request.member.node
+        assert node is not None, f"{request.member.name} runs this"
+        proxy = _Intercepted(
+            node,
+            config=replace(node.config, strict_reconfig_check=not request.is_forced),
+            read_barrier=_no_barrier if request.is_forced else node.read_barrier,
+            change_members=partial(self._pass_on, request, node),
+        )
+        # The clock only goes into a new member's id, which ``_pass_on`` replaces.
+        service = ClusterService(cast("Node", proxy), lambda: 0.0)
+        _, _, method = UNARY_METHODS[type(message)].handler.partition(".")
+        return await getattr(service, method)(message)
+
     async def _pass_on(self, request: _Request, node: Node, kind: ChangeKind, member: MemberInfo) -> Any:
         """Stand in for ``Node.change_members``: check the change, tag it, and pass it to the real method.
 
         The service calls this again after a ChangeRefused, unless that is a LearnerNotReady. The tag, in the
         client URLs, identifies the request's entry.
         """
-        if not request.is_forced:
+        if request.has_bad_urls:
+            self._fail_request(UNSAFE, request, f"{request.text} was passed on without a valid peer URL")
+        if request.call is not None:
+            self._check_root(request.call, since=request.call.floor)  # the leader does not check the user
             self._check_quorum(request, node)
         # Do not let the change through if the run could no longer end with a healthy majority.
         costs_majority = request in self._pending and not self._may_change(kind, request.target.id)
@@ -218,7 +280,7 @@ class Operator:
             detail = f"{request.text} is retried because of '{error}', although no change is in progress"
             self._fail_request(WRONG_REFUSAL, request, detail)
 
-    def _refused(self, request: _Request, error: errors.RaftKvError, max_learners: int) -> None:
+    def _refused(self, request: _Request, error: errors.RaftKvError) -> None:
         """Check that a refused request is in no log, and that the reason was true at some time during it."""
         self._world.hit(REFUSED)
         self.check_log()
@@ -229,10 +291,12 @@ class Operator:
         # Every member list from the time at which the request was sent until now.
         member_lists = self._lists[max(request.first_list, 0) :]
         was_true = any(
-            type(error) in members.objections(request.change, request.target, max_learners)
+            type(error) in members.objections(request.change, request.target, self._max_learners)
             for members in member_lists
         )
-        if isinstance(error, INVALID) and not was_true:
+        if isinstance(error, errors.MemberBadURLs):
+            was_true = request.has_bad_urls
+        if isinstance(error, (*INVALID, errors.MemberBadURLs)) and not was_true:
             detail = f"{request.text} was refused with '{error}', which was never true during the request"
             self._fail_request(WRONG_REFUSAL, request, detail)
 
@@ -306,8 +370,7 @@ class Operator:
             if request.refusal is not None:
                 self._changed_although_refused(request, entry.index)
         leader = world.observer.ledger.leaders.get(entry.term, 0)
-        limit = int(world.scenario.options.get("max-learners", MAX_LEARNERS))
-        reasons = list(before.objections(change.kind, target, limit).values())
+        reasons = list(before.objections(change.kind, target, self._max_learners).values())
         if change.kind is MemberChangeKind.PROMOTE and not reasons:
             reasons = self._lag_of(target.id, entry.index - 1)
         if reasons:
@@ -335,8 +398,16 @@ class Operator:
 
     # ---------------------------------------------------------------- other requests
 
-    async def move_leader(self, member: Member, node: Node, target: int) -> None:
-        """Request a transfer, which only a leader may accept, and only to a voter."""
+    async def move_leader(self, member: Member, target: int, user: str) -> None:
+        """Request a transfer. ``_serve_transfer`` checks the result."""
+        call = self._world.new_call(member, MoveLeaderRequest(targetID=target), Metadata(user))
+        with suppress(errors.RaftKvError):
+            await self._ask(call, partial(self._serve_transfer, member))
+
+    async def _serve_transfer(self, member: Member, request: MoveLeaderRequest) -> object:
+        """Call the member's service. Only a leader may accept a transfer, and only to a voter."""
+        node, target = member.node, request.targetID
+        assert node is not None, f"{member.name} runs this"
         before, what = node.status(), f"the transfer of its leadership to n{target}"
         objection = ""
         if before.role is not Role.LEADER:
@@ -344,7 +415,7 @@ class Operator:
         elif target not in (*before.configuration.voters, member.number):
             objection = f"n{target} is not a voter"
         try:
-            await MaintenanceService(node).move_leader(MoveLeaderRequest(targetID=target))
+            response = await MaintenanceService(node).move_leader(request)
         except (errors.NotLeader, errors.BadTransferee) as error:
             self._world.hit(REFUSED)
             refusal = f"{member.name} refused {what} ({error})"
@@ -352,14 +423,16 @@ class Operator:
                 self._fail(WRONG_REFUSAL, member, f"{refusal}, but is the leader, and the target a voter")
             elif node.status().transferee != before.transferee:
                 self._fail(WRONG_REFUSAL, member, f"{refusal}, but started it all the same")
-            return
-        except errors.TransferTimedOut:
-            pass  # it was accepted, and promises nothing
-        else:
-            if not objection and target not in self._world.observer.ledger.leaders.values():
-                self._fail(WRONG_ANSWER, member, f"{member.name} confirmed {what}, which never led")
+            raise
+        except errors.TransferTimedOut:  # it was accepted, and promises nothing
+            if objection:
+                self._fail(UNSAFE, member, f"{member.name} accepted {what}, although {objection}")
+            raise
         if objection:
             self._fail(UNSAFE, member, f"{member.name} accepted {what}, although {objection}")
+        elif target not in self._world.observer.ledger.leaders.values():
+            self._fail(WRONG_ANSWER, member, f"{member.name} confirmed {what}, which never led")
+        return response
 
     async def compact_future(self, member: Member, node: Node) -> None:
         """Request the compaction of a future revision, which must be refused."""
@@ -389,32 +462,38 @@ async def _no_barrier() -> None:
     """Return at once."""
 
 
-async def _call(service: ClusterService, request: _Request) -> list[cluster.Member]:
-    """Call the service's method for a request, and return the members in its response."""
-    with acting_as(lambda: store.MEMBER):  # the workload may enable authentication, and delete root
-        return await _call_method(service, request)
+async def _as_member[T](work: Coroutine[Any, Any, T]) -> T:
+    """Run a service method with the member's own rights, which no change of the users can take away."""
+    with acting_as(lambda: store.MEMBER):
+        return await work
 
 
-async def _call_method(service: ClusterService, request: _Request) -> list[cluster.Member]:
+def _message_of(request: _Request) -> object:
     number, urls = request.target.id, list(request.target.peer_urls)
     match request.change:
         case MemberChangeKind.ADD:
-            add = cluster.MemberAddRequest(peerURLs=urls, isLearner=request.target.is_learner)
-            return (await service.member_add(add)).members
+            return cluster.MemberAddRequest(peerURLs=urls, isLearner=request.target.is_learner)
         case MemberChangeKind.PROMOTE:
-            return (await service.member_promote(cluster.MemberPromoteRequest(ID=number))).members
+            return cluster.MemberPromoteRequest(ID=number)
         case MemberChangeKind.REMOVE:
-            return (await service.member_remove(cluster.MemberRemoveRequest(ID=number))).members
+            return cluster.MemberRemoveRequest(ID=number)
         case MemberChangeKind.UPDATE:
-            return (
-                await service.member_update(cluster.MemberUpdateRequest(ID=number, peerURLs=urls))
-            ).members
+            return cluster.MemberUpdateRequest(ID=number, peerURLs=urls)
+
+
+def _without_user(words: Sequence[str]) -> tuple[Sequence[str], str]:
+    """Return a request's words without a final ``as=USER``, and that user or root."""
+    if words[-1].startswith("as="):
+        return words[:-1], words[-1].removeprefix("as=")
+    return words, ROOT
 
 
 def _check_member_words(words: tuple[str, ...]) -> None:
-    if len(words) > 4:
-        raise errors.ConfigError("use: at TIME member VIA CHANGE MEMBER [MEMBER_WHOSE_URL_TO_USE]")
-    member_number(words[-1])
+    arguments, _user = _without_user(words)
+    if len(arguments) > 4:
+        raise errors.ConfigError("use: at TIME member VIA CHANGE MEMBER [MEMBER_WHOSE_URL_TO_USE] [as=USER]")
+    if arguments[-1] not in BAD_URLS:
+        member_number(arguments[-1])
 
 
 @fault_kind(
@@ -426,22 +505,28 @@ def _check_member_words(words: tuple[str, ...]) -> None:
     strangers_from=2,
     adds=lambda words: words[2] if words[1].startswith("add") else "",
 )
-@fault_kind("move-leader", MEMBER, MEMBER, part=Part.TRANSFER, strangers_from=1)
+@fault_kind(
+    "move-leader",
+    MEMBER,
+    MEMBER,
+    options=[f"as={user}" for user in USERS],
+    part=Part.TRANSFER,
+    strangers_from=1,
+)
 @fault_kind("compact-future", MEMBER)
 def _request(driver: Driver, fault: Fault) -> Effect:
     """Send an operator's request to the member that the first word names, if that member is up."""
-    via, *arguments = fault.words
+    (via, *arguments), user = _without_user(fault.words)
     operator = driver.get(Operator)
     member = driver.world.members.get(member_number(via))
     if member is None or member.node is None:
         return False
     if fault.kind == "member":
-        return operator.request_change(member, arguments)
+        return operator.request_change(member, arguments, user=user)
     if fault.kind == "move-leader":
-        work = partial(operator.move_leader, member, member.node, target=member_number(arguments[0]))
+        driver.world.loop.create_task(operator.move_leader(member, member_number(arguments[0]), user))
     else:
-        work = partial(operator.compact_future, member, member.node)
-    driver.world.run_in(member, work, "operator")
+        driver.world.run_in(member, partial(operator.compact_future, member, member.node), "operator")
     return True
 
 

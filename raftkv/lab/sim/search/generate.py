@@ -56,6 +56,9 @@ AIMED_SECONDS = 16.0
 AIMED_NETWORK, AIMED_DISK = Conditions(0.001, 0.004), DiskSpeed(0.001, 0.003)
 """The speeds in an aimed seed. The times in the recipes are too short for much slower links or disks."""
 
+SLOW_STEPS_SHARE = 0.3
+"""The fraction of light seeds in which running code takes time."""
+
 REORDERING_SHARE = 0.3
 """The fraction of seeds whose network reorders messages."""
 
@@ -186,6 +189,8 @@ def generate_scenario(seed: int, profile: Profile, nodes: int = 3) -> Scenario:
     has_faults = bool(kinds or profile.aim)
     if has_faults:
         options = _task_options(Random(f"{seed}:tasks"), workload) | draw_merging(seed) | options
+    if kinds and profile.light and Random(f"{seed}:steps").random() < SLOW_STEPS_SHARE:
+        options["slow-steps"] = "true"
     fates_of_unhealed = (OFF,) if profile.damage else OTHERS
     scenario = Scenario(
         nodes=nodes,

@@ -7,8 +7,11 @@ runs have only the faults that do: snapshots, restarts from them, and installs o
 from collections.abc import Iterator
 from random import Random
 
-from raftkv.lab.sim.api.generate import API, generate_dense_operations
+from raftkv.lab.sim.api.auth_model import ROOT
+from raftkv.lab.sim.api.generate import API, USERS, generate_dense_operations
+from raftkv.lab.sim.faults.operator_requests import BAD_URLS
 from raftkv.lab.sim.scenario import Conditions, DiskSpeed, Fault, Heal, Operation, Scenario
+from raftkv.lab.sim.search.patterns.overlays import with_calls_to_newcomers
 from raftkv.lab.sim.search.patterns.pairs import short_retention
 from raftkv.lab.sim.world.limits import LIMITS, MERGING_LIMITS, draw_limits, draw_merging
 
@@ -34,7 +37,16 @@ STATE_LIMITS = (
 SHARES = (0.4, 0.6, 0.8)
 """Choices for the fraction of ``STATE_LIMITS`` that are small in one seed."""
 
-SMALL_TXN_SHARE = 0.2
+OPERATOR_REQUESTS = 18
+
+LEARNER_SHARE, LEARNER_SECONDS = 0.6, 4.5
+"""The fraction of single members that get a learner, and when: late, since it doubles the cost of a write."""
+
+SLOW_STEPS_SHARE = 0.5
+SMALL_REQUEST_SHARE = 0.45
+"""The fractions of seeds in which running code takes time, and in which long requests are refused."""
+
+SMALL_TXN_SHARE = 0.3
 SMALL_DEDUP_SHARE = 0.3
 OTHER_LIMITS_SHARE = 0.3
 """The fractions of seeds with small transactions, a small deduplication window, and other small limits."""
@@ -85,7 +97,10 @@ def generate_state_scenario(seed: int, nodes: int) -> Scenario:
             faults += lag_faults
             operations += lag_operations
             end = round(end + LAG_SECONDS, 3)
-    return Scenario(
+    faults += _operator_requests(Random(f"{seed}:operator"), nodes)
+    members = [f"n{number}" for number in range(1, nodes + 1)]
+    healed = random.sample(members, random.choice((nodes // 2 + 1, nodes)))
+    scenario = Scenario(
         nodes=nodes,
         seed=seed,
         options=_options(Random(f"{seed}:limits")) | draw_merging(seed),
@@ -99,8 +114,33 @@ def generate_state_scenario(seed: int, nodes: int) -> Scenario:
         faults=tuple(sorted(faults, key=lambda fault: fault.at)),
         workload=API,
         operations=tuple(sorted(operations, key=lambda operation: operation.at)),
-        heal=Heal(end, tuple(f"n{number}" for number in range(1, nodes + 1))),
+        heal=Heal(end, tuple(sorted(healed))),
     )
+    return with_calls_to_newcomers(scenario)
+
+
+def _operator_requests(random: Random, nodes: int) -> Iterator[Fault]:
+    """Yield requests about members from any user, nearly all invalid. A single member may get a learner."""
+    members = [f"n{number}" for number in range(1, nodes + 1)]
+    joiner, stranger = f"n{nodes + 1}", f"n{nodes + 2}"
+    if nodes == 1 and random.random() < LEARNER_SHARE:
+        yield Fault(LEARNER_SECONDS, "add", (joiner,))
+        yield Fault(LEARNER_SECONDS + 1, "member", ("n1", "add-learner", stranger))
+    for _ in range(OPERATOR_REQUESTS):
+        via, target, url = random.choice(members), random.choice(members), random.choice(list(BAD_URLS))
+        kind, *words = random.choice(
+            (
+                ("member", "add-learner", target),
+                ("member", "add-learner", stranger, target),
+                ("member", "update", target, url),
+                ("member", "update", random.choice((target, stranger))),
+                ("member", "promote", random.choice((target, stranger))),
+                ("member", "remove", random.choice((target, stranger))),
+                ("move-leader", random.choice((target, stranger))),
+            )
+        )
+        at = round(random.uniform(1, LEARNER_SECONDS), 3)
+        yield Fault(at, kind, (via, *words, f"as={random.choice((ROOT, *USERS))}"))
 
 
 def _outside(faults: list[Fault], begin: float, end: float) -> list[Fault]:
@@ -120,6 +160,11 @@ def _options(random: Random) -> dict[str, str]:
         options["range-slice-keys"] = "1"
     if random.random() < share:
         options["tiny-slices"] = "true"
+    options["max-learners"] = "1"
+    if random.random() < SLOW_STEPS_SHARE:
+        options["slow-steps"] = "true"
+    if random.random() < SMALL_REQUEST_SHARE:
+        options["max-request-bytes"] = "700"
     if random.random() < SMALL_TXN_SHARE:
         options["max-txn-ops"] = str(random.choice((4, 8)))
     if random.random() < SMALL_DEDUP_SHARE:

@@ -35,16 +35,16 @@ CAMPAIGNS = (DEFAULT, *(tier.value for tier in Tier))
 """The values of ``--profile`` for which the seed selects the workload and the cluster size."""
 
 _C, _S, _L, _H = Tier
-CYCLE = (_L, _C, _S, _L, _L, _C, _S, _H, _L, _C, _S, _L, _L, _C, _H)
+CYCLE = (_L, _C, _S, _L, _L, _C, _S, _H, _L, _C, _S, _L, _L, _C, _H, _S, _S, _S)
 """The tiers of consecutive seeds."""
 
-DEFAULT_SEED_COUNT = 40
-"""The ordinary seeds of the default campaign, which takes about 60 CPU seconds.
+DEFAULT_SEED_COUNT = 44
+"""The ordinary seeds of the default campaign, which takes about 75 CPU seconds.
 
 The aimed seeds between them give each state two turns.
 """
 
-SEED_SECONDS = {DEFAULT: 0.9, "core": 0.3, "state": 0.9, "light": 0.9}
+SEED_SECONDS = {DEFAULT: 1.0, "core": 0.3, "state": 1.2, "light": 0.9}
 HEAVY_SEED_SECONDS = 2.0
 """The approximate CPU time of a seed in each campaign, and in all others."""
 

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -47,6 +47,9 @@ class ApiCall:
 
     operation: int = 0
     """The number of the operation that waits for it, or 0 if a session has sent it in the background."""
+
+    handler: Callable[[Any], Coroutine[Any, Any, object]] | None = None
+    """Stands in for the service method of a unary call, so that a check can act on both sides of it."""
 
     config: Config | None = None
     """The member's configuration, or None if the request never arrived."""

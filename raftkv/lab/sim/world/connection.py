@@ -9,18 +9,20 @@ import logging
 import sys
 from collections.abc import Callable
 from contextvars import copy_context
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from typing import Any
 
 from raftkv.client.errors import OutcomeUnknown
 from raftkv.errors import NoSpace, QuotaExceeded
 from raftkv.lab.sim.world import wire
-from raftkv.lab.sim.world.calls import WINDOW, ClientStream, Metadata
+from raftkv.lab.sim.world.calls import WINDOW, ApiCall, ClientStream, Metadata
 from raftkv.lab.sim.world.handlers import on
 from raftkv.lab.sim.world.loop import OWNER
 from raftkv.raft import Snapshot
 from raftkv.schema import protobuf
+from raftkv.schema.health import HealthCheckRequest, HealthCheckResponse
+from raftkv.schema.kv import RangeResponse, RangeStreamResponse
 from raftkv.schema.maintenance import DefragmentRequest, SnapshotRequest, SnapshotResponse
 from raftkv.schema.methods import BY_PATH, Method, response_of
 from raftkv.server.api.decoding import budgets_of
@@ -28,7 +30,7 @@ from raftkv.server.api.grpc.calls import GrpcCalls
 from raftkv.server.api.grpc.frames import FrameType
 from raftkv.server.api.grpc.message_reader import prefix
 from raftkv.server.api.grpc.stream import StartCall, Stream
-from raftkv.server.api.routes import Routes
+from raftkv.server.api.routes import Route, Routes
 from raftkv.server.node.node import Node
 from raftkv.server.service.auth import MAX_PASSWORD_BYTES, Secrets
 
@@ -59,6 +61,24 @@ class _Secrets(Secrets):
 
     def new_token(self) -> str:
         return "token"  # the state machine appends the log index, which makes it unique
+
+
+def _decoded(request: object, message: bytes) -> Any:
+    """Decode a response to a request. A chunk of a streamed range is returned without its envelope."""
+    if isinstance(request, wire.RangeStreamRequest):
+        return protobuf.decode(RangeStreamResponse, message, sys.maxsize).range_response
+    cls = HealthCheckResponse if isinstance(request, HealthCheckRequest) else response_of(type(request))
+    return protobuf.decode(cls, message, sys.maxsize)
+
+
+def _joined(earlier: object, response: Any) -> Any:
+    """Return the one response that a client makes of the chunks of a backup or of a range."""
+    if isinstance(earlier, SnapshotResponse):
+        earlier.blob += response.blob
+        return earlier
+    if isinstance(earlier, RangeResponse):
+        return replace(response, kvs=earlier.kvs + response.kvs)
+    return response
 
 
 @dataclass(slots=True)
@@ -133,6 +153,15 @@ class Connection:
         has_certificate = metadata.user and not metadata.token
         return self._grpc.begin(wire.headers_of(method, metadata), metadata.user if has_certificate else None)
 
+    def _prepare_with_handler(self, method: Method, call: ApiCall) -> StartCall:
+        routes, path = self._grpc.methods, method.grpc_path
+        route = routes[path]
+        assert isinstance(route, Route) and call.handler is not None, f"{path} is unary"
+        routes[path] = route._replace(call=call.handler)
+        start = self._prepare(method, call.metadata)
+        routes[path] = route
+        return start
+
     def _begin(self, client: ClientStream) -> None:
         """Open the server's stream for a client's call, and hand it the first request."""
         method = wire.method_of(client.call.request, is_unary=client.is_unary)
@@ -140,7 +169,10 @@ class Connection:
         self._open[server.id] = _OpenCall(client, server, method)
         self.opened(client)  # an event for listeners
         # The server routes the call by its headers, and returns the receiver of its data.
-        server.receiver = self._prepare_cached(method, client.call.metadata)(server)
+        if client.call.handler is None:
+            server.receiver = self._prepare_cached(method, client.call.metadata)(server)
+        else:
+            server.receiver = self._prepare_with_handler(method, client.call)(server)
         self._read(client)
         if client.is_unary:  # no more requests follow
             server.is_ended = True
@@ -170,6 +202,12 @@ class Connection:
         if (call := self._open.get(client.call.number)) is not None:
             self._forget(call)
             call.server.receiver.lost()
+
+    def _hang_up(self, client: ClientStream) -> None:
+        """Cancel a stream for a client that is content with the answer that it has."""
+        if client.call.number in self._open:
+            self._cancel(client)
+            client.finish()
 
     def _forget(self, call: _OpenCall) -> None:
         """Close a call, and record the member's state at its end in each of its requests."""
@@ -254,14 +292,14 @@ class Connection:
         """Take the payload of a DATA frame, and pass each response that it completes on to the client."""
         call.partial_response += payload
         while (message := wire.take_message(call.partial_response)) is not None:
-            response: Any = protobuf.decode(response_of(call.method.request), message, sys.maxsize)
+            response = _decoded(call.client.call.request, message)
             self.responded(call.client, response)
             if not call.client.is_unary:
                 call.client.respond(response)
-            elif isinstance(backup := call.client.call.answer, SnapshotResponse):
-                backup.blob += response.blob  # the client sees all chunks of a backup as one response
-            else:
-                call.client.call.answer = response
+                continue
+            call.client.call.answer = _joined(call.client.call.answer, response)
+            if isinstance(call.client.call.request, wire.HealthWatchRequest):  # it would never end
+                self._in_member(self._hang_up, call.client)
         # Flow control: these bytes go back into the member's window unless the client has too much unread.
         call.withheld_bytes += len(payload)
         self._reopen_window(call)

@@ -20,6 +20,7 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from contextvars import Context, ContextVar, copy_context
 from functools import partial
+from random import Random
 from typing import Any
 
 
@@ -44,7 +45,8 @@ class Incarnation:
         self.offset = offset
         self.alive = True
         self.paused = False
-        self.parked: list[Handle] = []  # the callbacks that came due during a pause
+        self.is_busy = False  # its last step is still taking time; see ``SimLoop.slow_down``
+        self.parked: list[Handle] = []  # the callbacks that came due during a pause or such a step
         self.tasks: dict[asyncio.Task[Any], None] = {}  # an ordered set
 
     def to_local_time(self, now: float) -> float:
@@ -74,6 +76,10 @@ OWNER: ContextVar[Incarnation | None] = ContextVar("OWNER", default=None)
 MAX_CLOSE_ATTEMPTS = 100
 
 MAX_ROUNDS_PER_INSTANT = 200_000
+
+MEAN_FAST_STEPS = 20
+SLOW_STEP_SECONDS = (0.0001, 0.0005, 0.002)
+"""With ``slow_down``, one in about twenty steps takes up to one of these times."""
 
 
 class Handle:
@@ -117,6 +123,8 @@ class SimLoop(asyncio.BaseEventLoop):
         self._same_instant = 0  # rounds of callbacks since time last advanced
         self._timers: list[tuple[float, int, Handle]] = []  # a heap, by time and then by order of setting
         self._timers_set = 0
+        self._random: Random | None = None  # set while steps take time
+        self._fast_steps = 0  # until the next one that does
         self.world = copy_context()  # the context of callbacks that belong to no member
         assert OWNER.get() is None, "a loop must be created outside any incarnation"
         # Unhandled errors: the member's process in which each occurred, if any, and asyncio's description.
@@ -221,8 +229,31 @@ class SimLoop(asyncio.BaseEventLoop):
     def resume(self, owner: Incarnation) -> None:
         """Run the callbacks and timers of ``owner`` that came due during its pause."""
         owner.paused = False
+        self._unpark(owner)
+
+    def _unpark(self, owner: Incarnation) -> None:
         self._ready.extend(owner.parked)
         owner.parked.clear()
+
+    def slow_down(self, random: Random | None) -> None:
+        """Let random steps of the members take time, or with None, no longer.
+
+        A task that yields would otherwise resume in the same instant, before any message or timer can arrive.
+        """
+        self._random = random
+
+    def _take_time(self, owner: Incarnation, random: Random) -> None:
+        """Count a step that ``owner`` has run. If it is a slow one, hold back its next steps for a while."""
+        self._fast_steps -= 1
+        if self._fast_steps < 0:
+            self._fast_steps = random.randrange(2 * MEAN_FAST_STEPS)
+            owner.is_busy = True
+            seconds = random.random() * random.choice(SLOW_STEP_SECONDS)
+            self.call_world_at(self.now + seconds, self._end_step, owner)
+
+    def _end_step(self, owner: Incarnation) -> None:
+        owner.is_busy = False
+        self._unpark(owner)
 
     def set_drift(self, owner: Incarnation, drift: float) -> None:
         """Change the rate of a clock. Its pending timers stay set for the same readings of that clock."""
@@ -237,8 +268,8 @@ class SimLoop(asyncio.BaseEventLoop):
     def _run_once(self) -> None:
         """Run the callbacks that are ready now, first advancing the clock if there are none.
 
-        A callback's owner is a member's process, or None. If that process is paused, the callback is kept for
-        later. If it has crashed, the callback is dropped.
+        A callback's owner is a member's process, or None. If that process is paused or busy, the callback is
+        kept for later. If it has crashed, the callback is dropped.
         """
         ready = self._ready
         if not ready:
@@ -248,13 +279,15 @@ class SimLoop(asyncio.BaseEventLoop):
             if handle.dropped:
                 continue
             owner = handle.context.get(OWNER)
-            if owner is None or (owner.alive and not owner.paused):
+            if owner is None or (owner.alive and not owner.paused and not owner.is_busy):
                 try:
                     handle.context.run(handle.callback, *handle.args)
                 except SystemExit, KeyboardInterrupt:
                     raise
                 except BaseException as error:  # noqa: BLE001 - recorded for the run's checks
                     self.failures.append((owner, {"message": "a callback failed", "exception": error}))
+                if self._random is not None and owner is not None:
+                    self._take_time(owner, self._random)
             elif owner.alive:
                 owner.parked.append(handle)
         self._same_instant += 1

@@ -51,8 +51,8 @@ NOT_HEALED = "not healed"
 LOG = "data/wal"
 SNAPSHOTS = "data/snap"
 
-SWITCHES = ("tiny-slices", "lockstep", "late-watches")
-"""The scenario options in ``Sizes`` that are true or false. The others are in ``limits.LIMITS``."""
+SWITCHES = ("tiny-slices", "lockstep", "late-watches", "slow-steps")
+"""The simulator's own options that are true or false. See ``Sizes`` and ``SimLoop.slow_down``."""
 
 
 class _LateEvent(asyncio.Event):

@@ -8,6 +8,8 @@ from raftkv import errors
 from raftkv.client.errors import OutcomeUnknown
 from raftkv.lab.sim.world.calls import Metadata
 from raftkv.lab.workloads.port import is_definite
+from raftkv.schema.health import HealthCheckRequest
+from raftkv.schema.kv import RangeRequest
 from raftkv.schema.methods import METHODS, Kind, Method
 from raftkv.server.api.grpc.frames import STATUS_OK
 from raftkv.server.api.grpc.message_reader import PREFIX_BYTES
@@ -21,6 +23,18 @@ UNARY_METHODS = {method.request: method for method in METHODS if method.kind is 
 STREAM_METHODS = {method.request: method for method in METHODS if method.kind is not Kind.UNARY}
 
 
+class RangeStreamRequest(RangeRequest):
+    """A range that is sent to RangeStream. The class of a request selects its method."""
+
+
+class HealthWatchRequest(HealthCheckRequest):
+    """A health check that is sent to Health.Watch."""
+
+
+STREAM_METHODS[RangeStreamRequest] = STREAM_METHODS.pop(RangeRequest)
+STREAM_METHODS[HealthWatchRequest] = STREAM_METHODS.pop(HealthCheckRequest)
+
+
 class DeadlineExceeded(OutcomeUnknown):
     """The member ended a call at the client's deadline."""
 
@@ -30,7 +44,7 @@ class InternalError(OutcomeUnknown):
 
 
 def method_of(request: object, *, is_unary: bool) -> Method:
-    """Return the method for a request. A unary keepalive or backup is a stream with one request."""
+    """Return the method for a request. A client may use a streaming method for a single answer."""
     if is_unary and type(request) in UNARY_METHODS:
         return UNARY_METHODS[type(request)]
     return STREAM_METHODS[type(request)]

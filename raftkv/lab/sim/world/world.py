@@ -154,6 +154,9 @@ class World:
         self.healed_at: float | None = None
         self._digest = blake2b(digest_size=16)  # a hash of all that happens, to compare runs
         self.random = Random(f"{scenario.seed}:world")
+        if scenario.options.get("slow-steps") == "true":
+            loop.slow_down(Random(f"{scenario.seed}:steps"))
+            loop.call_world_at(scenario.safety_end, loop.slow_down, None)
         self._disk_random = Random(f"{scenario.seed}:disks")
         founders = self._founders = tuple(range(1, scenario.nodes + 1))
         self.election_seconds = self._checked_config().election_timeout / 1000

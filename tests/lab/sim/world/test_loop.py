@@ -298,3 +298,19 @@ def test_callback_error_is_recorded_with_its_owner(loop: SimLoop) -> None:
 def test_there_are_no_threads(loop: SimLoop) -> None:
     with pytest.raises(AssertionError, match="thread"):
         loop.run_until_complete(asyncio.to_thread(len, ""))
+
+
+def test_slow_steps_let_timers_come_between_and_keep_the_order_of_a_member(loop: SimLoop) -> None:
+    seen: list[str] = []
+
+    async def yielding(name: str) -> None:
+        for _ in range(200):
+            seen.append(name)
+            await asyncio.sleep(0)
+
+    member = Incarnation("n1")
+    loop.slow_down(Random(0))
+    loop.call_world_at(0.002, seen.append, "timer")
+    loop.run_until_complete(asyncio.gather(*(loop.spawn(member, yielding(name), name) for name in "ab")))
+    assert 0 < seen.index("timer") < 400
+    assert [name for name in seen if name != "timer"] == ["a", "b"] * 200

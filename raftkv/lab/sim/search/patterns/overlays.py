@@ -29,7 +29,7 @@ LEARNER_SECONDS = 0.5
 READS = ("get", "past", "scan", "list", "range", "ttl", "keepalive", "renew", "watch", "cancel", "close")
 """Operations that append no entry."""
 
-NEWCOMER_VERBS = ("range", "put", "txn", "keepalive", "renew", "status")
+NEWCOMER_VERBS = ("range", "put", "txn", "keepalive", "renew", "status", "watch", "range-stream")
 NEWCOMER_CLIENTS = ("c180", "c181", "c183", "c184", "c186", "c187")
 
 COLD_START_SHARE = 0.3
@@ -168,13 +168,15 @@ def with_calls_to_newcomers(scenario: Scenario) -> Scenario:
     requests = [operation.words for operation in scenario.operations if operation.words[0] in NEWCOMER_VERBS]
     if scenario.workload not in API_WORKLOADS or not requests:
         return scenario
-    operations = list(scenario.operations)
+    operations, verbs = list(scenario.operations), sorted({words[0] for words in requests})
     for fault in scenario.faults:
         if fault.kind == "add":
             newcomer = fault.words[0]
             at = round(fault.at + random.uniform(0.1, 0.6), 3)
             for client in NEWCOMER_CLIENTS:
-                operations.append(Operation(at, client, newcomer, random.choice(requests)))
+                verb = random.choice(verbs)  # first, so that rare verbs are as likely
+                words = random.choice([words for words in requests if words[0] == verb])
+                operations.append(Operation(at, client, newcomer, words))
     return replace(scenario, operations=tuple(sorted(operations, key=lambda operation: operation.at)))
 
 
