@@ -88,7 +88,7 @@ IGNORING_TOKENS = (auth.AuthenticateRequest, HealthCheckRequest)
 BCRYPT_HASH = re.compile(r"\$2[abxy]\$\d\d\$[./A-Za-z0-9]{53}")
 
 PROPOSAL_HEADER_BYTES = 14
-"""What etcd adds to a write, besides its length, before it compares the size with ``--max-request-bytes``."""
+"""The bytes that etcd adds to a write, besides its length, before it applies ``--max-request-bytes``."""
 
 MESSAGE_OVERHEAD_BYTES = 512 * 1024
 """A request that exceeds ``--max-request-bytes`` by more than this must be refused unread, even a read."""
@@ -360,9 +360,8 @@ class CallCheck:
     def _check_is_possible(self, call: ApiCall, observed: Any) -> None:
         """Check what holds in every state: the header, the member's applied index, and the deadline."""
         succeeded = not is_error(observed)
-        if succeeded and not isinstance(
-            call.request, DefragmentRequest | SnapshotRequest | HealthCheckRequest
-        ):
+        has_header = not isinstance(call.request, DefragmentRequest | SnapshotRequest | HealthCheckRequest)
+        if succeeded and has_header:
             header = call.result.header
             if header is None or (header.cluster_id, header.member_id) != (CLUSTER_ID, call.member):
                 raise mismatch(call, "its header does not name this cluster and member")

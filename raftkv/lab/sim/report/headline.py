@@ -34,7 +34,7 @@ SENTENCES = {
     "model token": "A member accepted a token that was not valid, or refused one that was.",
     "model watch": "A watch stream differs from that of the reference model of etcd.",
     "watch events": "A watch got a wrong event, missed one, or was canceled without cause.",
-    "watch progress": "A watch was told of progress that it had not made.",
+    "watch progress": "A watch got a notification of progress that it had not made.",
     "model lock": "A lock or an election had the wrong holder, or left a contender waiting.",
     "bounds": "A member's log or its pending requests grew without bound.",
     "loose end": "A background task ended with an error that nothing handled.",

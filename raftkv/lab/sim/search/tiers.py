@@ -39,7 +39,7 @@ CYCLE = (_L, _C, _S, _L, _L, _C, _S, _H, _L, _C, _S, _L, _L, _C, _H, _S, _S, _S)
 """The tiers of consecutive seeds."""
 
 DEFAULT_SEED_COUNT = 44
-"""The ordinary seeds of the default campaign, which takes about 75 CPU seconds.
+"""The ordinary seeds of the default campaign, which takes about 70 CPU seconds.
 
 The aimed seeds between them give each state two turns.
 """

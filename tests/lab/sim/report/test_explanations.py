@@ -1,4 +1,4 @@
-"""What the report and the page of a failure say must be readable, and must agree."""
+"""The report and the page of a failure must be readable, and must agree."""
 
 import re
 
