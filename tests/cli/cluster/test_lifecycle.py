@@ -79,7 +79,7 @@ def test_status_reports_no_leader_until_a_majority_restarts(command: Command, po
     assert dark.stdout.count("not running") == 3
     alone = command("restart", "n1")
     assert alone.returncode == Exit.NO_LEADER
-    assert "too few members are running" in alone.stdout
+    assert "a majority is 2; to go on: raftkv restart n2 n3" in alone.stdout
     assert command("restart", "n2").returncode == Exit.OK
     assert command.pids()["n1"] is not None
     assert command("status").returncode == Exit.UNREACHABLE
@@ -134,7 +134,7 @@ def test_clean_keeps_files_that_raftkv_did_not_create(command: Command, one_port
     done = command("clean", "--yes")
     assert done.returncode == Exit.OK
     assert f"left {mine}" in done.stderr
-    assert [path.name for path in command.root.iterdir()] == ["notes.txt"]
+    assert {path.name for path in command.root.iterdir()} == {"notes.txt", ".gitignore", "raftkv-cleaned.txt"}
 
 
 def test_clean_does_not_follow_a_symlink_out_of_the_directory(command: Command, one_port: str) -> None:
