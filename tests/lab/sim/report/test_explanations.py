@@ -16,9 +16,10 @@ pytestmark = pytest.mark.slow
 
 
 def first_failure(mutant):
+    """Return the result and the page of the first dense seed whose failure names a client."""
     with installed(mutant_named(mutant)):
         runs = (record_timeline(Job("state").scenario(seed)) for seed in range(20))
-        return next(run for run in runs if not run[0].passed)
+        return next(run for run in runs if run[0].facts.client)
 
 
 def test_options_follow_the_verdict_and_a_refused_request_has_failed():

@@ -16,13 +16,13 @@ from tests.lab.sim.twisted import STANDARD, marked
 
 pytestmark = pytest.mark.slow
 
-EARLY_COMMITS = """
+HASTY_VOTES = """
 from raftkv.raft.core import Raft
 
 class Hasty(Raft):
-    def follow_commit(self, leader_commit, last_new):
-        print("my whole log is the leader's")
-        super().follow_commit(leader_commit, self.log.last_index)
+    def log_is_up_to_date(self, last_log_index, last_log_term):
+        print("a longer log will do")
+        return last_log_term > self.log.last_term or last_log_index >= self.log.last_index
 """
 
 
@@ -35,7 +35,7 @@ def simulated(core):
 
 @pytest.mark.e2e
 def test_a_bug_that_no_client_sees_fails_the_run_with_a_story_and_a_replay(capsys):
-    Path("hasty.py").write_text(EARLY_COMMITS)
+    Path("hasty.py").write_text(HASTY_VOTES)
     options = "--core hasty.py:Hasty --workload register --faults none --time 1s --out run --json"
     assert main(["chaos", "run", *options.split()]) == 1
     found = json.loads(capsys.readouterr().out)  # without the lines that the core prints
