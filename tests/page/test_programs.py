@@ -148,7 +148,7 @@ def test_reset_of_a_repair_asks_first_and_removes_the_verdict_with_its_mark(page
         ("while True: pass", "it runs for ever without an `await`", True),
         ("client.put('seat', name)", "lacks its `await`", True),
         ("import logging, secrets; logging.info(secrets.token_hex()); 1 / 0", "ZeroDivisionError", True),
-        ("sum(range(10**18))", "It computes for ever", False),
+        ("sum(range(10**18))", "No verdict. Python was silent", False),
         ("await client.put('seat', '<img src=x>'); return '<img src=x>'", "This schedule breaks it", False),
     ],
 )
@@ -195,7 +195,10 @@ def test_the_course_ends_with_the_rules_of_part_two_and_a_program(page):
     links = page.locator("#screen-text a[href^='#learn/']")
     assert links.evaluate_all("(all) => all.map((one) => one.hash.slice('#learn/'.length))") == [*CHALLENGES]
     assert f"```python\n{page.locator('#screen-text pre').text_content()}```" in LAST_SCREEN.text
-    page.locator("#dots a").last.click()  # an address alone finishes no chapter
+    for address in SCREENS:
+        if address.startswith("controllers/"):
+            open_screen(page, address)
+    visit(page, "learn/controllers/5")
     click(page, "All chapters \u2192")
     expect(page.locator("#path li").last).to_have_class("done")
 
