@@ -1,12 +1,16 @@
 // The head of a recorded run: its title, facts and verdict.
 
 const MAX_DETAIL_CHARS = 280; // a longer text is folded, to keep the cluster view on the first screen
+const MAX_SUMMARY_CHARS = 60;
 
 function writeHead(trace) {
   const { failure } = trace;
   at("title").textContent = trace.title;
   at("facts").textContent = trace.facts.map(([label, text]) => `${label}: ${text}`).join(" \u00b7 ");
-  at("notes").replaceChildren(...trace.notes.map((note) => make("li", "", note)));
+  const folded = (note) => make("details", "", make("summary", "", clipped(note, MAX_SUMMARY_CHARS)), note);
+  at("notes").replaceChildren(
+    ...trace.notes.map((note) => make("li", "", note.length > MAX_DETAIL_CHARS ? folded(note) : note)),
+  );
   if (trace.checked === false) return;
   at("verdict").className = failure ? "failed" : "";
   if (!failure) return at("verdict").append(make("strong", "", "No check failed."));

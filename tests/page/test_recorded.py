@@ -197,3 +197,22 @@ def test_member_that_reports_no_state_is_not_drawn_as_empty(show):
     page = show(render(document | {"failure": None}))
     expect(page.locator("#stage [data-log]").first).to_have_text("n1log not visible")
     expect(page.locator("#stage [data-member]").first).to_have_attribute("aria-label", "n1: running")
+
+
+def test_a_long_request_does_not_break_its_outcome_inside_the_word(show, run):
+    put, *others = run["operations"]
+    page = show(render(run | {"operations": [put | {"text": "long " * 300, "outcome": "unknown"}, *others]}))
+    page.keyboard.press("End")
+    lines = """(cell) => {
+        const text = document.createRange();
+        text.selectNodeContents(cell);
+        return text.getClientRects().length;
+    }"""
+    expect(page.locator("#requests .outcome-unknown")).to_have_count(1)
+    assert page.locator("#requests .outcome-unknown").evaluate(lines) == 1
+
+
+def test_a_long_note_is_folded(show, run):
+    page = show(render(run | {"notes": ["short", "options: " + "limit=1 " * 100]}))
+    expect(page.locator("#notes summary")).to_have_count(1)
+    assert len(page.locator("#notes").inner_text()) < 100

@@ -57,6 +57,9 @@ MAX_PENDING_MESSAGES = 1000
 MAX_ANSWER_CHARS = 300
 """A request's answer, and the text of a call in the background, are truncated to this many characters."""
 
+MAX_OPTIONS_CHARS = 80
+"""A longer list of options is shown below the verdict, and not among the facts above it."""
+
 MINOR, NORMAL, IMPORTANT = 0, 1, 2
 """The weights of steps and messages, by which the viewer filters them. A document leaves out ``NORMAL``."""
 
@@ -96,8 +99,11 @@ def record_timeline(scenario: Scenario, make: CoreFactory = make_core) -> tuple[
     failure = None if result.passed else timeline.failure(result)
     title = f"raftkv simulation, seed {scenario.seed}"
     document = timeline.drawn(title, _facts(scenario, result), result.simulated, failure)
-    if options := " ".join(f"{name}={value}" for name, value in sorted(scenario.options.items())):
-        document["notes"].append(f"options: {options}")  # below the verdict, since there may be a hundred
+    options = " ".join(f"{name}={value}" for name, value in sorted(scenario.options.items()))
+    if len(options) <= MAX_OPTIONS_CHARS:
+        document["facts"].append(["options", options or "none"])
+    else:
+        document["notes"].append(f"options: {options}")
     return result, document
 
 

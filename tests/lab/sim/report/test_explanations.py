@@ -22,11 +22,12 @@ def first_failure(mutant):
         return next(run for run in runs if run[0].facts.client)
 
 
-def test_options_follow_the_verdict_and_a_refused_request_has_failed():
-    result, document = record_timeline(script("put key=a ignore_value"))
+def test_many_options_follow_the_verdict_and_a_refused_request_has_failed():
+    limits = ["snapshot-write-bytes 700", "snapshot-sync-bytes 1000", "snapshot-read-bytes 61"]
+    result, document = record_timeline(script("put key=a ignore_value", options=limits))
     assert result.passed
     assert "options" not in dict(document["facts"])
-    assert document["notes"] == ["options: election-timeout=500"]
+    assert document["notes"][0].startswith("options: election-timeout=500 snapshot-read-bytes=61 ")
     put = document["operations"][0]
     assert put["outcome"] == "fail" and "key not found" in put["answer"].lower()
 
