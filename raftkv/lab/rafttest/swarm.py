@@ -42,6 +42,9 @@ COPY_SHARE = 0.1
 SLOW_DISK_SHARE = 0.6
 """The fraction of schedules in which a write waits for ``persist``."""
 
+LAST_ACTIONS, LAST_LOSS_SHARE = 4, 0.6
+"""See ``_last_actions``."""
+
 CAREER = (
     "change {leader} add-learner {newcomer}",
     "change {leader} promote {newcomer}",
@@ -76,10 +79,24 @@ def play_random(playback: Playback, random: Random) -> None:
     elect(playback, who=0, detail=0)
     for _ in range(random.choice(LENGTHS)):
         playback.choose(Choice(*(random.getrandbits(16) for _ in Choice._fields)))
+    _last_actions(playback, random)
     (ending,) = random.choices(list(ENDINGS), list(ENDINGS.values()))
     playback.do(ending.format(random.randrange(60)))
     if not playback.commands[-1].startswith("settle"):  # the core lacks the parts for that ending
         playback.do("settle")
+
+
+def _last_actions(schedule: Schedule, random: Random) -> None:
+    """End with a few optional actions, each as likely, and sometimes lose all that is then in flight.
+
+    The next election or message usually repairs what a rare action has done, before any check depends on it.
+    """
+    for kind in random.sample([kind for group in OPTIONAL for kind in group], LAST_ACTIONS):
+        if command := kind(schedule, random.getrandbits(16), random.getrandbits(16)):
+            schedule.do(command)
+    if random.random() < LAST_LOSS_SHARE:
+        for source, target in permutations(schedule.group.members, 2):
+            _drop(schedule, source, target, random)
 
 
 # ---------------------------------------------------------------- time

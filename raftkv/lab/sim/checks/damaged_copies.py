@@ -6,18 +6,22 @@ Reading a copy takes about a millisecond and affects nothing else.
 
 from collections.abc import Coroutine, Sequence
 from random import Random
-from typing import Any
+from typing import Any, cast
 
 from raftkv.errors import FormatTooNew, SnapshotDamaged, StorageCorrupt
 from raftkv.lab.sim.faults.damage import DAMAGE_KINDS, damage
 from raftkv.lab.sim.world.disk import PowerLoss, SimDisk
 from raftkv.lab.sim.world.limits import default_sizes
-from raftkv.lab.sim.world.members import LOG, SNAPSHOTS, Member
+from raftkv.lab.sim.world.members import CLUSTER_ID, LOG, SNAPSHOTS, Member
 from raftkv.lab.sim.world.world import describe_error
-from raftkv.server.node.snapshots.restore import load_newest
+from raftkv.server.node.snapshots.restore import Loaded, load_newest, restore
+from raftkv.server.storage.records import Metadata
 from raftkv.server.storage.recovery import RecoveredLog, read_log
 from raftkv.server.storage.replay import Replay
-from raftkv.server.storage.snapshots import SnapshotReader, snapshot_name
+from raftkv.server.storage.snapshot_format import SnapshotRef
+from raftkv.server.storage.snapshots import SnapshotDirectory, SnapshotReader, snapshot_name
+from raftkv.server.storage.wal import Recovered, Wal
+from raftkv.trace import discard
 
 CHECK = "damaged copy"
 
@@ -85,13 +89,43 @@ def _damage_snapshots(disk: SimDisk, replay: Replay, random: Random) -> str | No
     must_refuse = intact_count == 0 and replay.base_index > 0  # no snapshot is left, and the log is compacted
     try:
         loading = load_newest(SnapshotReader(disk, SNAPSHOTS), replay.snapshots, replay.base_index)
-        kept = _complete(loading).kept
+        loaded = _complete(loading)
     except FormatTooNew:
         return None
     except SnapshotDamaged:
         return None if must_refuse else f"refuses to fall back {after}"
-    if must_refuse or kept != list(replay.snapshots[:intact_count]):
-        return f"starts from the snapshots {[ref.snapshot.index for ref in kept]} {after}"
+    if must_refuse or loaded.kept != list(replay.snapshots[:intact_count]):
+        return f"starts from the snapshots {[ref.snapshot.index for ref in loaded.kept]} {after}"
+    problem = _finish_fallback(disk, replay, loaded)
+    return f"{problem} {after}" if problem else None
+
+
+class _RegisteredSnapshots:
+    """Stands in for the WAL of a copied disk, which cannot be opened outside a member."""
+
+    def __init__(self, kept: Sequence[SnapshotRef]) -> None:
+        self.kept = list(kept)
+
+    async def register_snapshots(self, kept: Sequence[SnapshotRef]) -> None:
+        self.kept = list(kept)
+
+
+def _finish_fallback(disk: SimDisk, replay: Replay, loaded: Loaded) -> str | None:
+    """Run the rest of a start that has fallen back. It must go on from the snapshot that it has loaded."""
+    wal, metadata = _RegisteredSnapshots(replay.snapshots), Metadata(CLUSTER_ID, 1, "copy")
+    recovered = Recovered(
+        metadata, replay.boot, replay.hard_state, replay.snapshots, replay.base_index, replay.entries, None
+    )
+    directory = SnapshotDirectory(disk, SNAPSHOTS)
+    restored = _complete(restore(cast("Wal", wal), recovered, directory, discard, loaded))
+    start = restored.snapshot.index if restored.snapshot else 0
+    missing = [entry for entry in replay.entries if entry.index > loaded.last_index]
+    if start != loaded.last_index or list(restored.entries) != missing:
+        return f"loads the state at index {loaded.last_index}, but does not replay the log from there"
+    if loaded.kept and wal.kept != loaded.kept:
+        return "leaves a damaged snapshot registered in its WAL"
+    if any(f"{SNAPSHOTS}/{snapshot_name(ref.snapshot)}" not in disk.names for ref in loaded.kept):
+        return "deletes an intact snapshot that it still needs"
     return None
 
 

@@ -150,6 +150,14 @@ BUGS = [
         "append((kept.pop(), found))",
         "append(kept.clear())",
     ),
+    (
+        "damaged copy",
+        SNAPSHOTS,
+        damaged_copies,
+        "restore",
+        "after(loaded.last_index)",
+        "after(loaded.last_index + 1)",
+    ),
 ]
 
 

@@ -20,7 +20,7 @@ from raftkv.lab.sim.search.core_tier import LIVENESS, run_batch, run_commands
 from raftkv.lab.sim.world import limits
 from raftkv.raft import ChangeKind, make_core, progress
 from raftkv.raft.core import Raft
-from raftkv.raft.messages import AppendEntriesReply
+from raftkv.raft.messages import AppendEntries, AppendEntriesReply, Heartbeat
 
 pytestmark = pytest.mark.slow
 
@@ -204,3 +204,15 @@ def test_schedules_often_promote_a_learner(monkeypatch):
     monkeypatch.setattr(Raft, "propose_change", count)
     assert all(run_batch(seed)[0].passed for seed in range(3))
     assert len(promoted) >= 5
+
+
+class IgnoresStaleLeaders(Raft):
+    """A core that never tells a leader of its higher term. That matters only after a lost election."""
+
+    def on_lower_term(self, message):
+        return not isinstance(message, AppendEntries | Heartbeat) and super().on_lower_term(message)
+
+
+def test_some_schedules_end_before_a_rare_action_is_repaired():
+    results = (run_batch(seed, IgnoresStaleLeaders)[0] for seed in range(20))
+    assert next(result for result in results if not result.passed).check == LIVENESS
