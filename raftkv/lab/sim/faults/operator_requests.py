@@ -156,7 +156,7 @@ class Operator:
             return False
         try:
             if request.is_forced:
-                response = await world.call_in(request.member, _as_member(self._serve(request, message)))
+                response = await world.call_in(request.member, self._serve_forced(request, message))
             else:
                 request.call = world.new_call(request.member, message, Metadata(user))
                 response = await self._ask(request.call, partial(self._serve, request))
@@ -214,6 +214,11 @@ class Operator:
         service = ClusterService(cast("Node", proxy), lambda: 0.0)
         _, _, method = UNARY_METHODS[type(message)].handler.partition(".")
         return await getattr(service, method)(message)
+
+    async def _serve_forced(self, request: _Request, message: object) -> Any:
+        """Like ``_serve``, with the member's own rights, which no change of the users can take away."""
+        with acting_as(lambda: store.MEMBER):
+            return await self._serve(request, message)
 
     async def _pass_on(self, request: _Request, node: Node, kind: ChangeKind, member: MemberInfo) -> Any:
         """Stand in for ``Node.change_members``: check the change, tag it, and pass it to the real method.
@@ -460,12 +465,6 @@ class _Intercepted:
 
 async def _no_barrier() -> None:
     """Return at once."""
-
-
-async def _as_member[T](work: Coroutine[Any, Any, T]) -> T:
-    """Run a service method with the member's own rights, which no change of the users can take away."""
-    with acting_as(lambda: store.MEMBER):
-        return await work
 
 
 def _message_of(request: _Request) -> object:
