@@ -55,7 +55,7 @@ class ApiClient:
         if self._run_session(words, metadata, port.member, port.remarks):
             port.requests += 1
             return Outcome.OK
-        request = parse_request(words, self._record.revision)
+        request = parse_request(words, self._record.revision, history_of(self._record.world).states[-1].store)
         port.requests += 1
         if verb in STREAM_VERBS:
             self._sessions.send(request, metadata, port.member, port.remarks)
@@ -72,7 +72,7 @@ class ApiClient:
         if result is None:
             return Outcome.UNKNOWN
         if isinstance(result, RaftKvError):
-            port.error = str(result)
+            port.error, port.is_refused = str(result), True
             port.remarks.append(f"refused ({result})")
             # An error that the model can predict, such as a missing lease, counts as a response.
             return Outcome.OK if isinstance(result, RequestError) else Outcome.FAIL
