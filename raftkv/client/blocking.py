@@ -395,7 +395,7 @@ class BlockingLiveCopy(BlockingSubscription[PrefixState]):
 
     @property
     def stale_since(self) -> float | None:
-        """None while the copy follows the store, and otherwise the last ``time.time()`` at which it did."""
+        """None while the copy follows a member, and otherwise the last ``time.time()`` at which it did."""
         self._session.thread.refuse_fork()
         return self._copy.stale_since
 

@@ -16,6 +16,7 @@ import aiohttp
 
 from raftkv.client import timers
 from raftkv.client.classification import Reaction, classify
+from raftkv.client.continuity import current_read
 from raftkv.client.credentials import STALLED_LOGIN_SECONDS, Credentials, current_context, headers_for
 from raftkv.client.decoding import message, only_result, result_of
 from raftkv.client.endpoint import Endpoint, Endpoints
@@ -47,12 +48,6 @@ CLEANUP_SECONDS = 5.0
 
 CANCEL_ITERATIONS = 8
 """Loop iterations that ``close`` gives a cancellation to reach child tasks, one level in each."""
-
-STALL_SECONDS = 0.5
-"""A response that begins later starts a new epoch: a proxy may have held its request through a restore."""
-
-epoch_of_request: ContextVar[object] = ContextVar("epoch_of_request", default=None)
-"""The ``Http.epoch`` in which the running task last sent a request."""
 
 _own_blocks: ContextVar[tuple[asyncio.Future[None], ...]] = ContextVar("own_blocks", default=())
 """The ends of the blocks around the running code. ``close`` must not wait for those, even in a child task."""
@@ -101,7 +96,7 @@ class Http:
             self._context = current_context(self._tls) if uses_tls else None
             from raftkv.client.pool import Pool  # it needs aiohttp, which a browser lacks
 
-            self._connections = Pool(epoch_of_request)
+            self._connections = Pool()
             self._session = aiohttp.ClientSession(connector=self._connections)
             self.endpoints.suspicions.add(self._retire_connections)
             self._loop = asyncio.get_running_loop()
@@ -113,11 +108,6 @@ class Http:
     def is_open(self) -> bool:
         """Whether there is a connection pool."""
         return self._session is not None
-
-    @property
-    def epoch(self) -> object:
-        """An object that stays the same until a connection is opened, an attempt fails, or one stalls."""
-        return self._connections and self._connections.epoch
 
     def begin_closing(self) -> None:
         """Set ``closes_at``. Any thread may call this."""
@@ -398,8 +388,7 @@ class Http:
             async with timers.silence(seconds) as silence:
                 response = await self._request(endpoint, path, body, seconds, headers_for(token))
                 try:
-                    if call is not None:  # a wait for a lock has none, and may take any time
-                        self._note_delay(sent_at)
+                    _note_delay(sent_at)
                     return response.status, await _content(endpoint, response, on_part)
                 finally:
                     response.close()  # after a complete response, the connection is already back in the pool
@@ -414,17 +403,13 @@ class Http:
         with self._credentials.presenting(token), _as_outcome(endpoint):
             async with timers.silence(seconds):
                 response = await self._request(endpoint, path, body, seconds, headers)
-                self._note_delay(sent_at)
+                _note_delay(sent_at)
                 if response.status == OK:
                     _keep_alive(response)
                     return Stream(endpoint, response, reply, self._credentials, token)
                 async with response:
                     raw = await _content(endpoint, response)
             raise refusal(response.status, json_object(endpoint, response.status, raw))
-
-    def _note_delay(self, sent_at: float) -> None:
-        if clock.now() - sent_at > STALL_SECONDS and self._connections is not None:
-            self._connections.epoch = object()
 
     def _request(
         self, endpoint: Endpoint, path: str, body: bytes, seconds: float, headers: dict[str, str]
@@ -528,6 +513,11 @@ def _reader[M](reply: type[M], *, streamed: bool = False) -> Read[M]:
     """Return the decoder of a response. ``streamed`` means that it is a stream of one message."""
     decode = only_result if streamed else message
     return lambda endpoint, status, raw: decode(endpoint, status, raw, reply)
+
+
+def _note_delay(sent_at: float) -> None:
+    if read := current_read.get():
+        read.note_delay(clock.now() - sent_at)
 
 
 @lru_cache(maxsize=4)

@@ -59,7 +59,8 @@ class _Follower:
     async def _follow(self) -> None:
         while not self._http.closed:
             try:
-                await self._read_and_watch()
+                with Reading(self._call, self._request) as reading:
+                    await self._read_and_watch(reading)
             except (StreamLost, *OVERTAKEN) as error:
                 pause = backoff(self._failures)
                 if clock.now() + pause + MIN_ROUND_SECONDS >= self._deadline:
@@ -71,9 +72,8 @@ class _Follower:
                 return
             await timers.sleep(pause)
 
-    async def _read_and_watch(self) -> None:
+    async def _read_and_watch(self, reading: Reading) -> None:
         request = self._request
-        reading = Reading(self._http, self._call, request)
         found = await reading.read()
         state = PrefixState(found.revision, found.kvs)
         position = CopyPosition(self._name, request.key, request.range_end, state)
@@ -163,9 +163,10 @@ class LiveCopy:
 
     @property
     def stale_since(self) -> float | None:
-        """None while the copy follows the store, and otherwise the last ``time.time()`` at which it did.
+        """None while the copy follows a member, and otherwise the last ``time.time()`` at which it did.
 
-        A connection that falls silent is noticed within 10 seconds. A copy that has ended stays stale.
+        A connection that falls silent is noticed within 10 seconds. A copy that has ended stays stale. The
+        member itself may lag, and one that is cut off takes some election timeouts to notice that.
         """
         if self._follower is None or self._follower.state is None:
             raise RuntimeError(NOT_OPEN)

@@ -2,7 +2,7 @@
 
 No response says which store it is from. A restored one may have the same cluster id, and other keys at the
 same revision. But a store cannot be replaced without an interruption. So the responses of a read count as one
-store's if they have the same cluster id and term, and the pool's ``epoch`` has not changed since the first.
+store's if they have the same cluster id and term, and their ``Continuity`` shows no interruption.
 
 Most interruptions are harmless, and some proxies close every connection. So an interrupted read is not given
 up: its keys are read again at the same revision. If the store was replaced at any point, one of the two
@@ -13,9 +13,11 @@ Two running clusters with one id, behind one address at the same time, look like
 
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from typing import Self
 
+from raftkv.client.continuity import Continuity, current_read
 from raftkv.client.errors import Compacted, FutureRevision, ResponseTooLarge, StoreReplaced
-from raftkv.client.http import Http, epoch_of_request
+from raftkv.client.http import Http
 from raftkv.client.pages import Pages
 from raftkv.client.results import Found
 from raftkv.schema.kv import RangeRequest, RangeResponse, ResponseHeader
@@ -28,17 +30,25 @@ OVERTAKEN = (Compacted, FutureRevision, StoreReplaced)
 
 
 class Reading:
-    """One attempt to read a range. ``call`` sends the request for each page, as ``Http.call`` does."""
+    """One attempt to read a range. ``call`` sends the request for each page, as ``Http.call`` does.
 
-    def __init__(
-        self, http: Http, call: Callable[..., Awaitable[RangeResponse]], request: RangeRequest
-    ) -> None:
-        self._http = http
+    All requests within its ``with`` block count as its own.
+    """
+
+    def __init__(self, call: Callable[..., Awaitable[RangeResponse]], request: RangeRequest) -> None:
         self._call = call
         self._request = request
         self._first: ResponseHeader | None = None
-        self._epoch: object = None
+        self._continuity = Continuity()
         self._has_several_responses = self._has_several_terms = False
+
+    def __enter__(self) -> Self:
+        current_read.set(self._continuity)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if current_read.get() is self._continuity:  # a garbage collection ends the block in another context
+            current_read.set(None)
 
     async def read(self, revision: int = 0) -> Found:
         """Read all pages. The result may mix two stores until it has passed ``confirm``."""
@@ -56,7 +66,7 @@ class Reading:
     def note(self, header: ResponseHeader) -> None:
         """Record a response that must be from the same store as the others. Raises StoreReplaced."""
         if (first := self._first) is None:
-            self._first, self._epoch = header, epoch_of_request.get()
+            self._first = header
             return
         if header.cluster_id != first.cluster_id:
             clusters = f"cluster {first.cluster_id:x}, and went on in {header.cluster_id:x}"
@@ -66,7 +76,7 @@ class Reading:
 
     async def confirm(self, found: Found) -> None:
         """Read the keys again if the responses so far were interrupted. Raises one of ``OVERTAKEN``."""
-        if self._has_several_responses and (self._has_several_terms or self._epoch is not self._http.epoch):
+        if self._has_several_responses and (self._has_several_terms or self._continuity.is_interrupted):
             revision = self._request.revision if self._request.revision > 0 else found.revision
             again = await self.read(revision)
             if (again.kvs, again.count, again.more) != (found.kvs, found.count, found.more):
@@ -77,9 +87,9 @@ async def read_range(http: Http, request: RangeRequest) -> Found:
     """Read a whole range from one store."""
     restarts = 0
     while True:
-        reading = Reading(http, http.call, request)
         try:
-            await reading.confirm(found := await reading.read())
+            with Reading(http.call, request) as reading:
+                await reading.confirm(found := await reading.read())
         except OVERTAKEN as error:
             is_revision_missing = request.revision > 0 and not isinstance(error, StoreReplaced)
             if is_revision_missing or restarts == MAX_RESTARTS:

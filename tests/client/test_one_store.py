@@ -173,6 +173,34 @@ async def test_keys_are_read_twice_only_after_an_interruption(stores, keeps_aliv
             assert address.reads == 1 + 2 * passes * PAGES
 
 
+async def test_other_tasks_of_the_client_cause_no_second_read(stores):
+    async def open_copy():
+        async with client.live_copy("app/"):
+            await asyncio.sleep(1)
+
+    async with Address(stores) as address, Client(address.url) as client:
+        await asyncio.gather(client.get_prefix("app/"), client.get_prefix("app/"), client.get("other"))
+        assert address.reads == 2 * PAGES
+    async with Address(stores) as address, Client(address.url) as client:
+        await asyncio.gather(*(open_copy() for _ in range(4)))
+        assert address.reads == 4 * PAGES
+
+
+class Distant(Address):
+    """Delays every request."""
+
+    async def _exchange(self, connection, request):
+        await asyncio.sleep(0.8)
+        await super()._exchange(connection, request)
+
+
+async def test_a_slow_link_causes_no_second_read(stores):
+    async with Distant(stores) as address, Client(address.url) as client:
+        await client.get_prefix("app/")
+        async with client.live_copy("app/"):
+            assert address.reads == 2 * PAGES
+
+
 async def test_an_address_that_alternates_between_two_clusters_is_an_error(stores):
     async with (
         Address(stores, keeps_alive=False, new_header=b"cluster_id") as address,
