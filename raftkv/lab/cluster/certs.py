@@ -70,7 +70,7 @@ def make(
 
     Nothing is written if a CA must sign and its key is away, or if a user's own file is in the way. A caller
     that only starts a server names the certificates that are ``required`` for that. These obstacles are then
-    errors only if one of those is missing or has expired. If one is about to expire, ``warn`` is told.
+    errors only if one of those is missing or has expired. If one is about to expire, this calls ``warn``.
     """
     generated, now = GeneratedFiles(directory), utc_now()
     authorities = {file: _authority(directory, file) for file in CA_NAMES}

@@ -346,7 +346,7 @@ def make_certificates(layout: Layout, warn: Callable[[str], None]) -> None:
     """Create missing certificates, and renew those that expire within ``RENEW_WITHIN_DAYS``.
 
     Raises ``ConfigError`` if the package ``cryptography`` is not installed, or if the members lack a
-    valid certificate and it cannot be issued. ``warn`` is told if that will soon be so.
+    valid certificate and it cannot be issued. It calls ``warn`` if that will soon be so.
     """
     certs.make(
         layout.certs,
