@@ -6,7 +6,6 @@ base class or a module, which must affect neither the next verdict nor the chapt
 
 import json
 import sys
-from contextlib import nullcontext
 from types import ModuleType
 from typing import Any
 
@@ -57,8 +56,10 @@ class Worker:
         values = json.loads(arguments)
         code = _readers_code(name, values)
         try:
-            with within_limits(*code) if code else nullcontext([]) as limits:
-                response = self._call(name, values, runs_readers_code=code is not None)
+            if code is None:
+                return self._call(name, values, runs_readers_code=False)
+            with within_limits(*code) as limits:
+                response = self._call(name, values, runs_readers_code=True)
         except ConfigError as error:
             return json.dumps({"error": str(error)})
         return json.dumps({"error": str(limits[0])}) if limits and _blames_code(response) else response
