@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from raftkv.lab.chaos.checks.coverage import KILLS_ALL, idle_groups
+from raftkv.lab.chaos.checks.verdict import SIMULATOR
 from raftkv.lab.chaos.interface import FaultRecord
 from raftkv.lab.chaos.record import Record
 from raftkv.lab.cluster.errors import command_hint
@@ -40,7 +41,10 @@ def blind_spots(record: Record) -> Iterator[str]:
         yield f"not tested in the simulator: {obstacle}"
     elif core := facts.get("core"):
         command = command_hint(console.join(["sim", "run", "--core", str(core)]))
-        yield f"a whole campaign of the simulator searches more deeply: {command}"
+        if any(finding.model == SIMULATOR for finding in record.findings):
+            yield f"the simulator ran only a few seeds; a whole campaign searches more deeply: {command}"
+        else:
+            yield f"not tested in the simulator, which searches a core much more deeply: {command}"
 
 
 def _no_sequence(record: Record) -> Iterator[str]:

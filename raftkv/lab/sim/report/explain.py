@@ -161,8 +161,10 @@ def _describe_cores(steps: Sequence[TimedStep]) -> list[str]:
 def _lines(cause: Cause, history: StepTrace, time_format: str) -> list[str]:
     """Return the lines of a report: the cause under its heading, and then the events that led to it."""
     lines = [f"{cause.heading}, at {time_format.format(cause.at)}:", *(f"  {line}" for line in cause.lines)]
+    places = {note: place for place, note in enumerate(history.notes)}  # several may have the same time
     notes = sorted(
-        [*_related(history.notes, cause), *_history_of_entry(history, cause)], key=attrgetter("at")
+        [*_related(history.notes, cause), *_history_of_entry(history, cause)],
+        key=lambda note: (note.at, places.get(note, len(places))),
     )
     if notes:
         lines.append("what led to it:")

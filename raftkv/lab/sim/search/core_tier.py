@@ -96,7 +96,7 @@ def run_schedule(
                 play(playback)
     except NotLive as error:
         result.check, result.detail = LIVENESS, str(error)
-    except Exception as error:  # noqa: BLE001 - any exception of a core is a finding
+    except (Exception, SystemExit) as error:  # noqa: BLE001 - any exception of a core is a finding
         result.check, result.detail = check_of(error), describe_error(error)
         result.facts = Facts(**facts_of(error))
     commands = playback.commands if playback is not None else [first]

@@ -4,9 +4,12 @@ Real processes seldom meet the orders of messages and crashes that most bugs of 
 after the faults, so that a bug which clients can see is reported as they saw it.
 """
 
-from contextlib import redirect_stderr, redirect_stdout
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, redirect_stderr, redirect_stdout
 from functools import cache
-from io import StringIO
+from pathlib import Path
 
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos.checks.verdict import SIMULATOR, violation
@@ -46,9 +49,24 @@ def simulate_core(core: str, record: Record) -> None:
 def _first_failure(job: Job, seeds: range) -> tuple[int, list[str]] | None:
     """Return the first seed that fails, with its report. What the core prints is dropped."""
     make = core_named(job.core)
-    with redirect_stdout(StringIO()), redirect_stderr(StringIO()):
+    with _without_output():
         for seed in seeds:
             result, commands = run_batch(seed, make, job.nodes)
             if not result.passed:
                 return seed, failure_lines(result, commands, make)
     return None
+
+
+@contextmanager
+def _without_output() -> Iterator[None]:
+    """Drop all output, also that of a logging handler, which has kept the stream from before."""
+    with Path(os.devnull).open("w", encoding="utf-8") as null, ExitStack() as undo:
+        for stream in filter(None, (sys.__stdout__, sys.__stderr__)):
+            stream.flush()
+            saved = os.dup(stream.fileno())
+            undo.callback(os.close, saved)
+            undo.callback(os.dup2, saved, stream.fileno())
+            undo.callback(stream.flush)
+            os.dup2(null.fileno(), stream.fileno())
+        with redirect_stdout(null), redirect_stderr(null):
+            yield

@@ -2,6 +2,7 @@
 
 import json
 import shlex
+import sys
 from pathlib import Path
 
 import pytest
@@ -46,6 +47,26 @@ def test_a_bug_that_no_client_sees_fails_the_run_with_a_story_and_a_replay(capsy
     assert found["story"][1] in capsys.readouterr().out
     assert main(["chaos", "check", "run"]) == 1
     assert found["story"][1] in capsys.readouterr().out
+
+
+def test_a_core_that_exits_is_a_finding():
+    Path("exits.py").write_text(HASTY_VOTES.replace('print("a longer log will do")', "raise SystemExit(0)"))
+    assert simulated(f"{Path('exits.py').absolute()}:Hasty").findings[-1].verdict.validity is Validity.INVALID
+
+
+def test_the_lines_of_a_cores_logger_are_dropped(capfd):
+    logs = HASTY_VOTES.replace('print("a longer log will do")', 'print("a line", file=STREAM)')
+    Path("logs.py").write_text(f"import sys\nSTREAM = sys.__stdout__\n{logs}")
+    simulated(f"{Path('logs.py').absolute()}:Hasty")
+    print("the result", file=sys.__stdout__, flush=True)
+    assert capfd.readouterr().out == "the result\n"
+
+
+def test_a_note_says_whether_the_simulator_has_run():
+    record = a_record()
+    record.facts["core"] = "raftkv.raft.figure2:Figure2"
+    assert list(notes(record))[-1].startswith("not tested in the simulator")
+    assert "only a few seeds" in list(notes(simulated(record.facts["core"])))[-1]
 
 
 def test_a_right_core_passes():
