@@ -258,6 +258,8 @@ async def test_a_cancelled_open_leaks_no_descriptor(real: FileDisk) -> None:
         await asyncio.sleep(0)
         opening.cancel()
         await asyncio.wait([opening])
+        if not opening.cancelled():  # the worker thread was done before the task began to wait
+            await opening.result().close()
     await real.list(".")
     assert descriptors() == before
 
