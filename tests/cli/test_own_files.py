@@ -94,7 +94,7 @@ WRITE_NO_FILE_EITHER = {
 
 READ_PATHS = {
     *("--cacert", "--cert", "--key", "--dest-cacert", "--dest-cert", "--dest-key", "--data"),
-    *("--restore", "--record", "--read", "--bin", "--roster", "--decisions", "--data-dir"),
+    *("--restore", "--record", "--read", "--bin", "--roster", "--decisions", "--twists", "--data-dir"),
 }
 
 

@@ -92,11 +92,7 @@ def make(
         signer, in_the_way = authorities[request.signer], _files_in_the_way(generated, request.file)
         other_hosts = [host for host in (old.hosts if old else ()) if host not in request.hosts]
         if signer and not in_the_way:
-            key = generate.load_key(generate.paths_of(directory, request.file)[1])
-            names, end = [*request.hosts, *other_hosts], now + timedelta(days=days)
-            issued[request.file] = generate.signed(
-                request.name, names, request.uses, signer, end=end, key=key
-            )
+            issued[request.file] = _issue(directory, request, other_hosts, signer, days)
             continue
         missing_key = "" if signer else str(generate.paths_of(directory, request.signer)[1])
         failure = Blocked(request.file, reason, missing_key, in_the_way, other_hosts if is_users else [])
@@ -113,6 +109,19 @@ def make(
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         generate.save(generated, issued)
     return [str(generate.paths_of(directory, file)[0]) for file in issued]
+
+
+def _issue(
+    directory: Path,
+    request: CertificateRequest,
+    other_hosts: Sequence[str],
+    signer: generate.Signed,
+    days: int,
+) -> generate.Signed:
+    """Return a new certificate, for the existing key if there is one."""
+    key = generate.load_key(generate.paths_of(directory, request.file)[1])
+    hosts, end = [*request.hosts, *other_hosts], utc_now() + timedelta(days=days)
+    return generate.signed(request.name, hosts, request.uses, signer, end=end, key=key)
 
 
 def _files_in_the_way(generated: GeneratedFiles, file: str) -> list[str]:
