@@ -317,6 +317,9 @@ class _Run:
         """Raise the first failed check, or else an error that reached the event loop."""
         if not self.world.failures:
             self.driver.get(Operator).check_log()  # this may record a failure
+        is_over = self.world.failures or self.loop.failures or self.loop.now >= self.scenario.safety_end
+        if self.world.postponed and is_over:
+            raise self.world.postponed
         if self.world.failures:
             raise self.world.failures[0]
         if self.loop.failures:

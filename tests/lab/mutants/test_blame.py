@@ -32,7 +32,7 @@ def marked_request(name, seed):
     assert wrong["client"] == f"c{facts.client}"
     assert wrong["begin"] <= round(result.failed_at, 6)
     if facts.call:
-        assert wrong["lane"] == document["lanes"].index(f"n{facts.members[0]}")
+        assert wrong["lane"] in [document["lanes"].index(f"n{number}") for number in facts.members[:2]]
     if facts.answer:
         assert wrong["answer"]
     return wrong

@@ -14,10 +14,10 @@ from raftkv.lab.sim.api.store_model import UNBOUNDED, inside
 from raftkv.lab.sim.difference import difference
 from raftkv.lab.sim.failure import CheckFailed
 from raftkv.lab.sim.world.calls import ApiCall
+from raftkv.lab.sim.world.watch_text import change_in, text_of, watched
 from raftkv.schema.kv import KeyValue
 from raftkv.schema.watch import Event, EventType, FilterType, WatchCreateRequest, WatchResponse
 from raftkv.server.service import watch as watch_limits
-from raftkv.text.values import plain
 
 CHECK = "model watch"
 
@@ -76,12 +76,13 @@ class WatchFollower:
         """
         for event in response.events:
             if (expected := self.due()) is None:
-                return f"got the event {plain(event)}, although none was due"
+                return f"got {change_in(event)}, although no event was due"
             got, due = _revision(event), _revision(expected)
             if got > due:
-                return f"skipped an event of revision {due} and got one of {got}; it missed {plain(expected)}"
+                missed = change_in(expected)
+                return f"skipped an event of revision {due} and got one of {got}; it missed {missed}"
             if got < due:
-                return f"got an event of revision {got}, although {due} was next: {plain(event)}"
+                return f"got an event of revision {got}, although {due} was next: {change_in(event)}"
             expected = replace(expected, prev_kv=self._previous(event, expected))
             if found := difference(event, expected, "event"):
                 return f"got a wrong event at revision {due}: {found}"
@@ -89,7 +90,7 @@ class WatchFollower:
         if not response.fragment:
             self.reached = _revision(response.events[-1])
             if (missing := self.due(self.reached)) is not None:
-                return f"got revision {self.reached} without its event {plain(missing)}"
+                return f"got revision {self.reached} without {change_in(missing)}"
         return ""
 
     def _previous(self, event: Event, expected: Event) -> KeyValue | None:
@@ -99,7 +100,7 @@ class WatchFollower:
     def on_progress(self, revision: int) -> str:
         """Say what is wrong with a progress notification up to ``revision``, or return ""."""
         if (event := self.due(revision)) is not None:
-            return f"got progress up to revision {revision} before the event {plain(event)}"
+            return f"got progress up to revision {revision} before {change_in(event)}"
         before = max(self.reached, self.start - 1)
         self.reached = revision
         return f"got progress back from revision {before} to {revision}" if revision < before else ""
@@ -124,7 +125,8 @@ class _Watch(WatchFollower):
         self.compacted = 0
         # Whether it was canceled for a compaction, and whether it must be since its start was gone already.
         self.is_compacted = False
-        self.must_be_compacted = self.start < history.states[call.before].store.compact_revision
+        self.compacted_on_arrival = history.states[call.before].store.compact_revision
+        self.must_be_compacted = self.start < self.compacted_on_arrival
 
     def _previous(self, event: Event, expected: Event) -> KeyValue | None:
         is_gone = event.prev_kv is None and _revision(expected) <= self.compacted
@@ -164,14 +166,24 @@ class StreamCheck:
         self._require(not problem, problem, watch)
 
     def _mismatch(self, problem: str, watch: _Watch | None = None) -> CheckFailed:
-        subject = f"the watch {plain(watch.request)}" if watch else "the watch stream"
-        call = watch.call if watch else self._stream.wire.call
+        where = f"of c{self._stream.client} on n{self._stream.member}"
+        if watch is None:
+            facts = self._stream.wire.call.facts(answer=self._response)
+            return CheckFailed(CHECK, f"the watch stream {where} {problem}", self._at, **facts)
+        if watch.must_be_compacted:  # no event is due, so point to the compaction
+            revisions = [state.store.compact_revision for state in self._history.states]
+            index = revisions.index(watch.compacted_on_arrival)
+            facts = watch.call.facts(log_index=index, answer=self._response)
+        else:
+            facts = watch.call.facts(revision=watch.due_revision, answer=self._response)
         return CheckFailed(
-            CHECK,
-            f"{subject} of c{self._stream.client} on n{self._stream.member} {problem}",
-            self._at,
-            **call.facts(revision=watch.due_revision if watch else 0, answer=self._response),
+            CHECK, f"the watch {where} for {watched(watch.request)} {problem}", self._at, **facts
         )
+
+    def _require_history(self, watch: _Watch, instead: str) -> None:
+        """Fail if a watch began before the compact revision. ``instead`` is what it got."""
+        expected = f"should have been canceled at once with compact revision {watch.compacted_on_arrival}"
+        self._require(not watch.must_be_compacted, f"{expected}, but got {instead}", watch)
 
     def _since(self, index: int) -> list[State]:
         """Return the states from ``index`` up to the time of the response that is being checked."""
@@ -198,7 +210,7 @@ class StreamCheck:
         elif watch is None and response.watch_id == NO_WATCH and is_progress:
             self._check_stream_progress(revision)
         elif watch is None:
-            raise self._mismatch(f"got a response for a watch that does not exist: {plain(response)}")
+            raise self._mismatch(f"got a response for a watch that does not exist, {text_of(response)}")
         elif response.canceled:
             self._check_canceled(watch, response)
         elif response.events:
@@ -241,6 +253,7 @@ class StreamCheck:
             # The member may have forgotten a valid token since the stream began.
             blames_token = self._token and response.cancel_reason.endswith("invalid auth token")
             # A small limit on the memory of watches is soon reached, but never refuses a stream's only watch.
+            # Other streams count too, so this one does not show whether the limit was reached.
             is_overloaded = response.cancel_reason == watch_limits.TOO_MANY and bool(self._watches)
             may_refuse = must_refuse or blames_token or is_overloaded or not all(permitted)
             self._require(may_refuse, f"was refused: {response.cancel_reason}", watch)
@@ -293,7 +306,8 @@ class StreamCheck:
 
     def _check_events(self, watch: _Watch, response: WatchResponse, revision: int) -> None:
         """Check that a response has the next events of a watch, and that its user may read them."""
-        self._require(not (watch.is_compacted or watch.must_be_compacted), "got compacted events", watch)
+        self._require(not watch.is_compacted, "got events after it was canceled for a compaction", watch)
+        self._require_history(watch, instead="events")
         self._require(watch.request.fragment or not response.fragment, "got a fragment without asking", watch)
         # The latest state that was committed when the client read the response.
         newest = self._history.states[self._ceiling]
@@ -315,11 +329,11 @@ class StreamCheck:
                 not self._was_canceled(watch_id, watch), "never got the response to its cancel", watch
             )
             if not watch.is_compacted:
-                self._require(
-                    not watch.must_be_compacted, "was never told that its start is compacted", watch
-                )
+                self._require_history(watch, instead="no cancellation")
                 if (event := watch.due(revision)) is not None:
-                    raise self._mismatch(f"never got {plain(event)}, although its member is healthy", watch)
+                    raise self._mismatch(
+                        f"never got {change_in(event)}, although its member is healthy", watch
+                    )
         self._check_notified(revision)
 
     def _check_notified(self, revision: int) -> None:

@@ -203,6 +203,7 @@ class FailureTrace(StepTrace):
         self.errors: list[BaseException] = []
         self.states: dict[str, str] = {}
         """A description of each member at the failure."""
+        self._postponed_states: dict[str, str] = {}
 
     def follow(self, world: World) -> None:
         """Record the events of a world."""
@@ -216,9 +217,13 @@ class FailureTrace(StepTrace):
             for member in self.world.members.values():
                 if member.node is not None and member.node.status().commit_index == member.node.applied_index:
                     self._compare(member, member.node.applied_index)
-            self.states = {
-                member.name: _describe_member(self.world, member) for member in self.world.members.values()
-            }
+            self.states = self._postponed_states if self.world.postponed else self._describe_members()
+
+    def postponed(self) -> None:
+        self._postponed_states = self._describe_members()
+
+    def _describe_members(self) -> dict[str, str]:
+        return {member.name: _describe_member(self.world, member) for member in self.world.members.values()}
 
     def raised(self, error: BaseException) -> None:
         self.errors.append(error)

@@ -130,6 +130,7 @@ class RunTimeline(Listener):
         self._weights = MessageWeights()
         self._members: Mapping[int, Member] = {}
         self._first_failure: _Moment | None = None
+        self._postponed_failure: _Moment | None = None
 
     def follow(self, world: World) -> None:
         """Record the events of a world."""
@@ -167,9 +168,15 @@ class RunTimeline(Listener):
 
     def failed(self) -> None:
         if self._first_failure is None:
-            nodes = {member.name: member.node for member in self._members.values()}
-            applied = {self._lane(name).number: node.applied_index for name, node in nodes.items() if node}
-            self._first_failure = _Moment(self._now(), len(self._steps), applied)
+            self._first_failure = self._moment()
+
+    def postponed(self) -> None:
+        self._postponed_failure = self._moment()
+
+    def _moment(self) -> _Moment:
+        nodes = {member.name: member.node for member in self._members.values()}
+        applied = {self._lane(name).number: node.applied_index for name, node in nodes.items() if node}
+        return _Moment(self._now(), len(self._steps), applied)
 
     def starting(self, member: Member) -> None:
         self._add(member.name, "starts", state="up", role="")
@@ -328,16 +335,18 @@ class RunTimeline(Listener):
         return {"step": step, **found, "headline": headline(result.check, result.facts)}
 
     def _insert_failure(self, result: Result, wrong: dict[str, Any] | None) -> int:
-        """Insert a step at a failure's time, at the member of the ``wrong`` request. Return its number."""
+        """Insert a step at a failure's time, at the member at fault. Return its number."""
         time, facts = _rounded(result.failed_at), result.facts
         lane = self._number(member_name(facts.members[0])) if len(facts.members) == 1 else None
         text = f"{result.check}: {shortened(one_line(result.detail), 500)}"
         if wrong:
-            lane = wrong["lane"]
+            # A leader's step can be wrong for a request that a follower has forwarded.
+            lane = self._number(member_name(facts.members[0])) if facts.is_wrong_step else wrong["lane"]
             text = f"is asked by {wrong['client']} at {wrong['begin']:.3f} s; {text}"
         inserted: dict[str, Any] = {"t": time, "lane": lane, "text": text, "weight": IMPORTANT}
         step = bisect_right(self._steps, time, key=lambda one: one["t"])
-        if (moment := self._first_failure) and moment.time == time:
+        moments = filter(None, (self._first_failure, self._postponed_failure))
+        if moment := next((one for one in moments if one.time == time), None):
             step = moment.steps
             if lane in moment.applied:  # a core's steps do not show what its member has applied since
                 inserted["set"] = {"applied": moment.applied[lane]}

@@ -8,9 +8,9 @@ from typing import Any, NamedTuple
 
 from raftkv.lab.sim.failure import FactFields
 from raftkv.lab.sim.world.loop import SimLoop
+from raftkv.lab.sim.world.watch_text import text_of
 from raftkv.raft import Configuration
 from raftkv.server.config import Config
-from raftkv.text.values import plain
 
 LATENCY_SECONDS = 0.0005
 """One-way latency between a client and a member."""
@@ -85,10 +85,10 @@ class ApiCall:
             log_index=log_index,
             revision=revision,
             client=self.client,
-            request=plain(self.request),
+            request=text_of(self.request),
             call=self.number,
             operation=self.operation,
-            answer="" if answer is None else plain(answer),
+            answer="" if answer is None else text_of(answer),
         )
 
 

@@ -29,6 +29,9 @@ class Listener(Tracer):
     def failed(self) -> None:
         """Observe that a check has failed. The members are still running."""
 
+    def postponed(self) -> None:
+        """Observe that a check has failed, but that the run goes on; see ``World.postpone``."""
+
     def raised(self, error: BaseException) -> None:
         """Observe an unexpected error of a member, which is about to fail the run."""
 

@@ -149,6 +149,7 @@ class World:
         self.in_force: Counter[tuple[str, bool]] = Counter()  # see ``applies``
         self._instances: dict[object, Any] = {}  # see ``get``
         self.failures: list[CheckFailed] = []
+        self.postponed: CheckFailed | None = None  # see ``postpone``
         self.stopped_incarnations: list[Incarnation] = []
         self._call_numbers = count(1)
         self.healed_at: float | None = None
@@ -201,6 +202,17 @@ class World:
         """Record a failed check."""
         self.failures.append(CheckFailed(check, detail, self.loop.now, **facts))
         self.events.failed()
+
+    def postpone(self, check: str, detail: str, **facts: Unpack[FactFields]) -> None:
+        """Record a failed check, but let the run go on until the healing, to find a clearer sign of the bug.
+
+        The run then fails with this moment as its time, unless the check has withdrawn ``postponed``. Of
+        several such failures, it reports the first that names a client's call, or else the first.
+        """
+        is_clearer = self.postponed is None or (facts.get("call") and not self.postponed.facts.call)
+        if is_clearer and not self.failures:
+            self.postponed = CheckFailed(check, detail, self.loop.now, **facts)
+            self.events.postponed()
 
     def fail_with(self, member: Member, error: BaseException) -> None:
         """Record an unexpected error of a member as a failed check."""

@@ -1,6 +1,6 @@
 """The base class of step checks, and the listener that attaches them to members."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Unpack
 
 from raftkv.lab.sim.failure import FactFields
@@ -57,6 +57,13 @@ class StepCheck(StepObserver):
 
     def fail(self, check: str, problem: str, **facts: Unpack[FactFields]) -> None:
         """Fail the run. ``problem`` continues a sentence that starts with the member's name."""
+        self._report(self.world.fail, check, problem, facts)
+
+    def postpone(self, check: str, problem: str, **facts: Unpack[FactFields]) -> None:
+        """Like ``fail``, but the run goes on for a while; see ``World.postpone``."""
+        self._report(self.world.postpone, check, problem, facts)
+
+    def _report(self, record: Callable[..., None], check: str, problem: str, facts: FactFields) -> None:
         if not self.probe.incarnation.alive:
             return
         others = [number for number in facts.get("members", ()) if number != self.member.number]
@@ -64,7 +71,7 @@ class StepCheck(StepObserver):
         facts["summary"] = f"Member {self.member.name} {problem}."
         facts["is_wrong_step"] = check not in NOTICED_LATER
         where = f"term {self.node.status().term}, applied index {self.probe.index}"
-        self.world.fail(check, f"{self.member.name} {problem} ({where})", **facts)
+        record(check, f"{self.member.name} {problem} ({where})", **facts)
 
 
 class StepChecks(Listener):

@@ -6,6 +6,7 @@ drift and jumps. The lessor's answers go to ``LeaseAnswers``, with which the mod
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from raftkv.lab.invariants.hooks import intercept
@@ -14,7 +15,7 @@ from raftkv.lab.sim.api.model import Lease
 from raftkv.lab.sim.api.record import LeaseAnswers
 from raftkv.lab.sim.checks.steps.base import StepCheck
 from raftkv.lab.sim.checks.steps.reads import Arrival, ReadCheck
-from raftkv.lab.sim.world.calls import ClientStream
+from raftkv.lab.sim.world.calls import ApiCall, ClientStream
 from raftkv.lab.sim.world.handlers import on
 from raftkv.lab.sim.world.world import World
 from raftkv.raft import Entry, EntryKind, Role, Snapshot
@@ -68,6 +69,21 @@ class LeaseChecks(dict[int, "LeaseCheck"]):
     def __init__(self, _world: World) -> None:
         super().__init__()
 
+    def only_call(self, request_type: type[Any], lease: int) -> ApiCall | None:
+        """Return the one unanswered request of this type about a lease, or None if there are more or none.
+
+        It may be at any member: the leader does not learn which call a forwarded request is for.
+        """
+        running = (check for check in self.values() if check.probe.incarnation.alive)
+        calls = [
+            call
+            for check in running
+            for stream in check.open_streams
+            for call in stream.arrived
+            if isinstance(call.request, request_type) and lease == call.request.ID and call.ended is None
+        ]
+        return calls[0] if len(calls) == 1 else None
+
 
 class LeaseCheck(StepCheck):
     """Keeps its own timers while one incarnation leads, and compares the lessor's decisions with them."""
@@ -85,9 +101,12 @@ class LeaseCheck(StepCheck):
         intercept(lessor, "keep_alive_batch", self._keep_alive_batch)
         intercept(lessor, "confirm_for_queries", self._confirm_for_queries)
         self._queries: dict[ClientStream, tuple[Arrival, int]] = {}
+        self.open_streams: set[ClientStream] = set()
         on(self.probe.connection, "opened", self._opened)
+        on(self.probe.connection, "closed", self.open_streams.discard)
         on(self.probe.connection, "responded", self._responded)
-        self.world.get(LeaseChecks)[self.member.number] = self
+        self._checks = self.world.get(LeaseChecks)
+        self._checks[self.member.number] = self
 
     def is_due(self, lease: int) -> bool:
         """Return whether this member, as the leader, may consider a lease expired by now."""
@@ -266,7 +285,8 @@ class LeaseCheck(StepCheck):
         """
         self._answers.add(LeaseKeepAliveRequest, lease, seconds)
         self._check_leader(term, f"answered a keepalive of lease {lease}")
-        self._reads.check(arrival, f"a keepalive of lease {lease}")
+        find_call = partial(self._checks.only_call, LeaseKeepAliveRequest, lease)
+        self._reads.check(arrival, f"a keepalive of lease {lease}", find_call)
         granted = self._leases[lease].ttl if lease in self._leases else 0
         timer = self._timers.get(lease)
         has_pending_checkpoint = timer is not None and timer.checkpoint_index > self.probe.index
@@ -288,19 +308,21 @@ class LeaseCheck(StepCheck):
             left, granted = time_to_live(lease)
             self._answers.add(LeaseTimeToLiveRequest, lease, left)
             self._check_leader(term, f"reported the remaining time of lease {lease}")
-            self._reads.check(arrival, f"the remaining time of lease {lease}")
+            find_call = partial(self._checks.only_call, LeaseTimeToLiveRequest, lease)
+            self._reads.check(arrival, f"the remaining time of lease {lease}", find_call)
             return left, granted
 
         return checked
 
     def _opened(self, stream: ClientStream) -> None:
+        self.open_streams.add(stream)
         if isinstance(stream.call.request, LeaseTimeToLiveRequest) and (term := self._leading_term()):
             self._queries[stream] = self._reads.arrival(), term
 
     def _responded(self, stream: ClientStream, response: Any) -> None:
         """Check that a client's query has not shared a confirmation that began before it arrived."""
         if (query := self._queries.pop(stream, None)) and query[1] == self._leading_term():
-            self._reads.check(query[0], f"the remaining time of lease {response.ID}")
+            self._reads.check(query[0], f"the remaining time of lease {response.ID}", lambda: stream.call)
 
     def _check_leader(self, term: int, did: str) -> None:
         if not term or term != self._leading_term():

@@ -1,8 +1,10 @@
-"""Step checks of the read path above the core: the read barrier, and the requests that must pass it."""
+"""Step checks of the read path above the core: the read barrier, and the requests that must pass it.
+
+A member also passes the barrier for itself, and to answer for a lease. A client's stale read explains the
+same bug better, so those failures are postponed, and a client's read that fails meanwhile replaces them.
+"""
 
 from collections.abc import Awaitable, Callable
-from functools import partial
-from math import inf, nextafter
 from typing import Any, NamedTuple
 
 from raftkv.lab.invariants.hooks import intercept
@@ -10,6 +12,7 @@ from raftkv.lab.invariants.ledger import Step
 from raftkv.lab.sim.api.check_calls import AUTH_READS
 from raftkv.lab.sim.api.history import history_of
 from raftkv.lab.sim.checks.steps.base import StepCheck
+from raftkv.lab.sim.failure import FactFields
 from raftkv.lab.sim.world.calls import ApiCall, ClientStream
 from raftkv.lab.sim.world.handlers import on
 from raftkv.lab.sim.world.world import World
@@ -83,10 +86,15 @@ class ReadCheck(StepCheck):
                     return stream.call
         return None
 
-    def check(self, arrival: Arrival, what: str) -> None:
-        """Fail the run unless a read that came at ``arrival``, and has no known client, may be served now."""
+    def check(self, arrival: Arrival, what: str, find_call: Callable[[], ApiCall | None]) -> None:
+        """Check that a request about a lease, which came at ``arrival``, may be answered now.
+
+        ``find_call`` returns the client's call, if that is known.
+        """
         if objection := self._objection(arrival, f"served {what}"):
-            self._reject_later(objection)
+            facts = call.facts() if (call := find_call()) else FactFields()
+            facts["log_index"] = objection.log_index
+            self.postpone(objection.check, objection.problem, **facts)
 
     def _objection(self, arrival: Arrival, action: str) -> _Objection | None:
         """Say why a read that came at ``arrival`` must not be served now, or return None.
@@ -130,27 +138,7 @@ class ReadCheck(StepCheck):
         finally:
             self.waiting.remove(since)
         if objection := self._objection(arrival, "let a read pass its read barrier"):
-            self._reject_later(objection)
-
-    def _reject_later(self, objection: _Objection) -> None:
-        """Fail the run just before the healing, or at once after it, for a read that names no client.
-
-        A member also reads for itself, for a peer, and to renew a lease. A client's read explains the same
-        bug better, so one that is served too early in the meantime is reported instead.
-        """
-        world, name = self.world, self.member.name
-        where = f"term {self.node.status().term}, applied index {self.probe.index}"
-        fail = partial(
-            world.fail,
-            objection.check,
-            f"{name} {objection.problem} ({where}), at {world.loop.now:.3f} s",
-            members=(self.member.number,),
-            log_index=objection.log_index,
-            summary=f"Member {name} {objection.problem}.",
-        )
-        if self.probe.incarnation.alive:
-            at = max(nextafter(world.loop.now, inf), nextafter(world.scenario.safety_end, 0))
-            world.loop.call_world_at(at, fail)
+            self.postpone(objection.check, objection.problem, log_index=objection.log_index)
 
     def _opened(self, stream: ClientStream) -> None:
         if _is_linearizable_read(stream.call.request):
@@ -166,6 +154,8 @@ class ReadCheck(StepCheck):
         name = type(call.request).__name__
         if objection := self._objection(arrival, f"served a {name} of c{call.client}"):
             facts = call.facts(log_index=objection.log_index, answer=response)
+            if not self.world.failures:
+                self.world.postponed = None
             self.fail(objection.check, objection.problem, **facts)
         if isinstance(call.request, RangeRequest | TxnRequest) and response.header is not None:
             revision = response.header.revision

@@ -51,7 +51,7 @@ class WatchCheck(StepCheck):
                 **stream.call.facts(answer=response),
             )
         elif response.events:
-            self._refute(EVENTS, response, watches[number], watches[number].on_events(response))
+            self._check_events(response, watches[number])
         elif revision > (current := self.node.machine.store.revision):
             problem = f"announced progress to revision {revision}, but is at revision {current}"
             self.fail(PROGRESS, problem, **stream.call.facts(answer=response))
@@ -59,6 +59,12 @@ class WatchCheck(StepCheck):
             addressed = watches.values() if number == NO_WATCH else [watches[number]]
             for watch in addressed:
                 self._refute(PROGRESS, response, watch, watch.on_progress(revision))
+
+    def _check_events(self, response: WatchResponse, watch: WatchFollower) -> None:
+        problem, compacted = watch.on_events(response), self.node.machine.store.compact_revision
+        if problem and 0 < watch.due_revision < compacted:
+            problem += f", and was not canceled with compact revision {compacted}"
+        self._refute(EVENTS, response, watch, problem)
 
     def _refute(self, check: str, response: WatchResponse, watch: WatchFollower, problem: str) -> None:
         """Fail the run with ``problem``, which a method of ``watch`` has returned, unless that is ""."""
