@@ -280,6 +280,8 @@ class CoreCluster:
         self.clocks: dict[int, int] = {}
         """The last of those intervals for which each member has had its tick."""
         self.paused: set[int] = set()
+        self.bare_majority: list[int] = []
+        """The members that the last ``settle among`` left running, if it could do without any."""
         self._limits: dict[str, int] = {}  # attributes to set on every core
         for node in self.voters:
             # Every log begins with the committed bootstrap entry, of term 1.

@@ -105,6 +105,7 @@ def settle_among(cluster: CoreCluster, detail: int) -> None:
 
     The return of every member can hide that one of them has lost something, or can no longer catch up.
     """
+    cluster.bare_majority = []
     _end_faults(cluster)
     _start_added_members(cluster)
     for link in cluster.busy_links():  # a message may hold a configuration that no log has any longer
@@ -117,6 +118,7 @@ def settle_among(cluster: CoreCluster, detail: int) -> None:
             cluster.crash(node)
             left = others
     if absent := cluster.down():
+        cluster.bare_majority = left
         try:
             _require_service(cluster, hints=True)
         except NotLive as error:

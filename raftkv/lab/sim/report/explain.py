@@ -116,6 +116,7 @@ def explain_schedule(commands: Sequence[str], result: Result, make: CoreFactory 
     command_number = 1
     errors: list[Exception] = []
     history = StepTrace(clock=lambda: command_number)
+    alone: list[int] = []  # the bare majority of the last command, if that is "settle among"
 
     def play(playback: Playback) -> None:
         """Run all commands but the first, which is the setup. Record every step and any exception."""
@@ -129,6 +130,7 @@ def explain_schedule(commands: Sequence[str], result: Result, make: CoreFactory 
                 playback.do(command)
             except Exception as error:
                 errors.append(error)
+                alone.extend(playback.group.bare_majority if command.startswith("settle among") else ())
                 raise
 
     repeated, _ = run_schedule(commands[0], play, make)
@@ -144,7 +146,8 @@ def explain_schedule(commands: Sequence[str], result: Result, make: CoreFactory 
         heading, lines = EXCEPTION, _frames(error) + _describe_cores(steps)
     else:
         heading, lines = SYMPTOM, _describe_cores(steps)
-    lines = [f"the command: {commands[-1]}", *lines]
+    who = f", in which {' and '.join(map(member_name, alone))} first had to carry on alone" if alone else ""
+    lines = [f"the command: {commands[-1]}{who}", *lines]
     cause = Cause(heading, command_number, lines, members, result.facts.log_index)
     return _lines(cause, history, "step {:g}")
 

@@ -15,6 +15,7 @@ from raftkv.lab.mutants.mutant import installed
 from raftkv.lab.rafttest.playback import LIMITS
 from raftkv.lab.rafttest.schedule_file import format_schedule, is_schedule_file, parse_schedule, read_schedule
 from raftkv.lab.rafttest.script import ATTRIBUTES
+from raftkv.lab.sim.report.explain import explain_schedule
 from raftkv.lab.sim.search.campaign import Job, run_seed
 from raftkv.lab.sim.search.core_tier import LIVENESS, run_batch, run_commands
 from raftkv.lab.sim.world import limits
@@ -190,8 +191,12 @@ class NeedsEveryone(Raft):
 def test_a_bare_majority_must_carry_on_before_the_others_return():
     assert run(f"{ELECTED}; settle among 1")[0].passed
     assert run(f"{ELECTED}; settle", NeedsEveryone)[0].passed
-    result, _ = run(f"{ELECTED}; settle among 1", NeedsEveryone)
-    assert result.check == LIVENESS and re.match(r"with only n\d down: ", result.detail)
+    result, commands = run(f"{ELECTED}; settle among 1", NeedsEveryone)
+    down = re.match(r"with only (n\d) down: ", result.detail)
+    assert result.check == LIVENESS and down
+    others = " and ".join(name for name in ("n1", "n2", "n3") if name != down[1])
+    line = f"  the command: settle among 1, in which {others} first had to carry on alone"
+    assert line in explain_schedule(commands, result, NeedsEveryone)
 
 
 def test_schedules_often_promote_a_learner(monkeypatch):
