@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from raftkv.lab.chaos.checks.coverage import speaks_etcd
+from raftkv.lab.chaos.checks.verdict import SIMULATOR
 from raftkv.lab.chaos.interface import UNFINISHED, FaultRecord, NodeState
 from raftkv.lab.chaos.log_excerpt import log_excerpt
 from raftkv.lab.chaos.record import ClientOperation, Record, RunVerdict, Sample, Symptom
@@ -183,16 +184,25 @@ def _facts(record: Record) -> list[list[str]]:
 def _finding(finding: Finding, record: Record) -> dict[str, Any]:
     """Return a check's row on the page, with its reason and evidence as one text without repeats."""
     verdict = finding.verdict
-    texts = [verdict.reason, *(f"{name}: {text}" for name, text in anomaly_texts(finding, MAX_TEXT_CHARS))]
+    anomalies = list(anomaly_texts(finding, MAX_TEXT_CHARS))
+    texts = [] if any(text == verdict.reason for _, text in anomalies) else [verdict.reason]
+    texts += [f"{name}: {text}" for name, text in anomalies]
     texts += refused_lines(finding)[:10]
     text = "\n".join(dict.fromkeys(one for one in texts if one))
     return {
         "model": check_title(finding.model),
         "property": check_sentence(finding.model, record),
         "verdict": verdict.validity.value,
-        "operations": finding.operations,
+        "operations": _amount_checked(finding),
         "text": text if finding.model in PREFIX_MODELS else text[:MAX_TEXT_CHARS],
     }
+
+
+def _amount_checked(finding: Finding) -> int | str:
+    """Return a check's number of operations. The simulator runs seeds instead, until one fails."""
+    if finding.model != SIMULATOR:
+        return finding.operations
+    return f"{finding.verdict.steps} seeds" if finding.verdict.validity is Validity.VALID else ""
 
 
 def _faults(record: Record) -> list[dict[str, Any]]:

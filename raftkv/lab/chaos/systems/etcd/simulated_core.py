@@ -41,8 +41,9 @@ def simulate_core(core: str, record: Record) -> None:
         return
     seed, lines = failure
     replay = command_hint(console.join(["sim", "replay", str(seed), *job.options()]))
-    record.findings.append(violation(SIMULATOR, SIMULATOR, f"seed {seed} failed; replay it: {replay}"))
-    record.facts["story"] = ["The real nodes showed no violation, but the simulator found one.", *lines]
+    record.findings.append(violation(SIMULATOR, SIMULATOR, f"seed {seed} failed"))
+    opening = "The real nodes showed no violation, but the simulator found one."
+    record.facts["story"] = [opening, *lines, f"replay it: {replay}"]
 
 
 @cache  # the runs of a matrix share their seed

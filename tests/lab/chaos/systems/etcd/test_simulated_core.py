@@ -8,6 +8,8 @@ from pathlib import Path
 import pytest
 
 from raftkv.cli.main import main
+from raftkv.lab.chaos.record import RunVerdict
+from raftkv.lab.chaos.report.report_data import document
 from raftkv.lab.chaos.report.wording import notes
 from raftkv.lab.chaos.systems.etcd import simulated_core
 from raftkv.lab.chaos.systems.etcd.simulated_core import simulate_core
@@ -41,8 +43,7 @@ def test_a_bug_that_no_client_sees_fails_the_run_with_a_story_and_a_replay(capsy
     assert main(["chaos", "run", *options.split()]) == 1
     found = json.loads(capsys.readouterr().out)  # without the lines that the core prints
     assert found["verdict"] == "failed" and "first wrong step" in "\n".join(found["story"])
-    [reason] = [one["reason"] for one in found["findings"] if one["verdict"] == "invalid"]
-    _program, *replay = shlex.split(reason.partition("replay it: ")[2])
+    _program, *replay = shlex.split(found["story"][-1].removeprefix("replay it: "))
     assert main(replay) == 1
     assert found["story"][1] in capsys.readouterr().out
     assert main(["chaos", "check", "run"]) == 1
@@ -69,9 +70,19 @@ def test_a_note_says_whether_the_simulator_has_run():
     assert "only a few seeds" in list(notes(simulated(record.facts["core"])))[-1]
 
 
-def test_a_right_core_passes():
-    finding = simulated("raftkv.raft.figure2:Figure2").findings[-1]
-    assert (finding.model, finding.verdict.validity) == ("simulator", Validity.VALID)
+def test_a_right_core_passes(tmp_path):
+    record = simulated("raftkv.raft.figure2:Figure2")
+    row = document(record, tmp_path)["findings"][-1]
+    assert (row["model"], row["verdict"], row["operations"]) == ("simulator", "valid", "10 seeds")
+
+
+def test_the_page_of_a_failure_has_the_replay_command_once_in_its_story(tmp_path):
+    Path("hasty.py").write_text(HASTY_VOTES)
+    record = simulated(f"{Path('hasty.py').absolute()}:Hasty")
+    record.verdict = RunVerdict.FAILED
+    page = document(record, tmp_path)
+    assert "sim replay" in page["story"][-1] and json.dumps(page).count("sim replay") == 1
+    assert page["findings"][-1]["text"].count(" failed") == 1
 
 
 @pytest.mark.parametrize("twist", ["", "witness", "terms_in_turn", "backup_fields"])
