@@ -112,8 +112,9 @@ WATCH_ANOMALIES = (
     "compacted",
     "watch events",
     "watch progress",
+    "model watch",
 )
-"""The anomalies that the watch checker reports, and the step checks of watches."""
+"""The anomalies that the watch checker reports, and the simulator's own checks of watches."""
 
 LEASES = ("early", "eternal", "grows", "lost", "revived", "revoke", "split", "stale", "undead", "lease ")
 """The anomalies that the lease checker reports, and the prefix of the step checks of leases."""

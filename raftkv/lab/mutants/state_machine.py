@@ -4,6 +4,7 @@ import asyncio
 
 from raftkv.lab.mutants.families import (
     ANY,
+    FRESH_READS,
     LEASES,
     LOST_WRITE,
     REFUSED_START,
@@ -67,7 +68,8 @@ MUTANTS = (
                "used[member] = now", asyncio=asyncio)),
     bug("A4", "retry applied twice", LOST_WRITE,
         edit(Sessions, "admit", "session.admit(sequence)", "session.admit(sequence) or True")),
-    bug("K1", "compare evaluated outside apply", LOST_WRITE, compare_before_proposing),
+    # "read round": if the chosen branch is empty, a transaction that only reads skips the read barrier.
+    bug("K1", "compare evaluated outside apply", LOST_WRITE + FRESH_READS, compare_before_proposing),
     bug("K3", "version continues after a delete", (*WRONG_STATE, "watch events"),
         edit(WriteTxn, "write", "= revision, 1",
              "= (entry[-2][CREATE], entry[-2][VERSION] + 1) if type(entry) is list else (revision, 1)")),

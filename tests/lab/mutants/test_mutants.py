@@ -60,7 +60,10 @@ def first_failure(name: str, profile: str) -> Result:
     [
         "E2",
         "L9",
-        *(pytest.param(name, marks=pytest.mark.slow) for name in ("E11", "L10", "L11", "B4", "R10")),
+        *(
+            pytest.param(name, marks=pytest.mark.slow)
+            for name in ("E11", "L10", "L11", "B4", "R10", "K1", "T7")
+        ),
     ],
 )
 def test_default_campaign_catches_an_easy_mutant_with_an_expected_check(name: str) -> None:
