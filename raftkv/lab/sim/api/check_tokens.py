@@ -49,7 +49,8 @@ class TokenCheck:
         if not any(token in state.auth.tokens for state in self._history.between(call.before, call.ceiling)):
             raise mismatch(call, "its token had been revoked", CHECK)
         earlier_uses = [use for use in uses if use is not call and use.clock_before <= call.clock_before]
-        # Any earlier use may have restarted the token's TTL, so the idle time counts from the latest.
+        # Any earlier use may have restarted the token's TTL, so the idle time counts from the latest. Without
+        # one, the TTL began at some tick after the token was applied, which a pause can delay.
         if any(map(self._was_accepted, earlier_uses)):
             last_used = max(use.clock_after or inf for use in earlier_uses)  # inf if one has not ended
             idle_seconds = call.clock_before - last_used

@@ -95,7 +95,7 @@ The number grows with an election timeout above one second, as the delays that c
 MAX_IDLE_REJECTIONS = 2
 """Requests per run that an idle member may reject as too many: a peer's proposal can arrive in between."""
 
-DROPPING_LIMITS = ("uncommitted-bytes", "unwritten-bytes", "in-flight-txn-cost", "revokes-per-check")
+DROPPING_LIMITS = ("uncommitted-bytes", "unwritten-bytes", "in-flight-txn-cost")
 """Scenario options with which a healthy leader may drop or delay a write repeatedly."""
 
 WRITES = (PutRequest, DeleteRangeRequest, TxnRequest, LeaseGrantRequest, LeaseRevokeRequest)
@@ -578,7 +578,10 @@ class Availability(Listener):
         """Return whether a healthy quorum must complete a request, in spite of the scenario's limits."""
         if request.lease_expired and request.begun <= self._corrupt_at:
             return False  # it waits for a revocation, which that alarm forbids
-        return request.kind is RangeRequest or not self._may_drop_writes
+        if request.kind is LeaseKeepAliveRequest and "revokes-per-check" in self._world.scenario.options:
+            return False  # it may wait for a revocation, which has to wait its turn
+        # A keepalive is a write if it has to clear a checkpoint.
+        return request.kind in (RangeRequest, LeaseTimeToLiveRequest) or not self._may_drop_writes
 
     def _check_error(self, request: _Request, call: ApiCall) -> None:
         """Check that a member of an established leader has not ended a request as unavailable or timed out.

@@ -8,7 +8,7 @@ from collections.abc import Coroutine, Sequence
 from random import Random
 from typing import Any, cast
 
-from raftkv.errors import FormatTooNew, SnapshotDamaged, StorageCorrupt
+from raftkv.errors import SnapshotDamaged, StorageCorrupt
 from raftkv.lab.sim.faults.damage import DAMAGE_KINDS, damage
 from raftkv.lab.sim.world.disk import PowerLoss, SimDisk
 from raftkv.lab.sim.world.limits import default_sizes
@@ -33,6 +33,7 @@ MAX_READ_BYTES = 600 << 10
 def check_damaged_copies(members: Sequence[Member], seed: int) -> str | None:
     """Describe a corruption that one member's recovery would mishandle, or return None."""
     random = Random(f"{seed}:damaged copies")
+    # After a corruption or a failed call, the disk itself may differ from what recovery has to return.
     intact = [member for member in members if not (member.corrupted or member.disk.failed_calls)]
     if not intact:
         return None
@@ -67,7 +68,7 @@ def _damage_wal(disk: SimDisk, intact: Replay, random: Random) -> str | None:
         hit = damage(copy, "wal", kind, random, target)
         try:
             found = read_wal(copy)
-        except StorageCorrupt, FormatTooNew:
+        except StorageCorrupt:
             continue
         if _content(found) != _content(intact):
             ends = f"its log ends at index {found.last_index}, the intact one at {intact.last_index}"
@@ -79,7 +80,7 @@ def _damage_snapshots(disk: SimDisk, replay: Replay, random: Random) -> str | No
     """Damage the newest snapshots. Recovery must use the next older one, or the whole log, or refuse."""
     paths = [f"{SNAPSHOTS}/{snapshot_name(ref.snapshot)}" for ref in replay.snapshots]
     if not paths or not all(path in disk.names for path in paths):
-        return None
+        return None  # there is nothing to damage, or a file is set aside
     intact_count = random.randrange(len(paths))  # the oldest ones
     hits = []
     for path in paths[intact_count:]:
@@ -90,8 +91,6 @@ def _damage_snapshots(disk: SimDisk, replay: Replay, random: Random) -> str | No
     try:
         loading = load_newest(SnapshotReader(disk, SNAPSHOTS), replay.snapshots, replay.base_index)
         loaded = _complete(loading)
-    except FormatTooNew:
-        return None
     except SnapshotDamaged:
         return None if must_refuse else f"refuses to fall back {after}"
     if must_refuse or loaded.kept != list(replay.snapshots[:intact_count]):

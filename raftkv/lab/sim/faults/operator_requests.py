@@ -435,9 +435,13 @@ class Operator:
             raise
         if objection:
             self._fail(UNSAFE, member, f"{member.name} accepted {what}, although {objection}")
-        elif target not in self._world.observer.ledger.leaders.values():
-            self._fail(WRONG_ANSWER, member, f"{member.name} confirmed {what}, which never led")
+        elif not self._has_led(target, since_term=before.term):
+            self._fail(WRONG_ANSWER, member, f"{member.name} confirmed {what}, which has not led since")
         return response
+
+    def _has_led(self, member: int, since_term: int) -> bool:
+        leaders = self._world.observer.ledger.leaders
+        return any(leader == member and term >= since_term for term, leader in leaders.items())
 
     async def compact_future(self, member: Member, node: Node) -> None:
         """Request the compaction of a future revision, which must be refused."""

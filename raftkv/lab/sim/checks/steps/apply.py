@@ -83,10 +83,14 @@ class ApplyCheck(StepCheck):
     def _resolve(self, resolve: Callable[[Applied], None], result: Applied) -> None:
         """Record and check the result that the member hands to a waiting request, and pass it on."""
         self._result = result
-        # Only the addition of a second voter may be answered before it is applied.
-        if not self._applying and len(self.node.status().configuration.voters) != 2:
+        if not (self._applying or self._has_stored_second_voter()):
             self.fail(RESPONSE, "answered a membership change before applying it")
         resolve(result)
+
+    def _has_stored_second_voter(self) -> bool:
+        """Return whether a change to two voters is durable. It cannot commit until the second one starts."""
+        status = self.node.status()
+        return len(status.configuration.voters) == 2 and status.configuration_index <= status.durable_index
 
     def _check_outcome(self, entry: Entry, result: Applied | None) -> None:
         """Compare an applied entry's result, and a summary of the state after it, with the model."""
@@ -98,7 +102,7 @@ class ApplyCheck(StepCheck):
         if self.world.failures:
             return  # the entry may not be in the committed log
         history = history_of(self.world)
-        if result is not None and entry.kind == EntryKind.COMMAND:
+        if entry.kind == EntryKind.COMMAND:
             self._check_result(entry, result, history)
         machine, store, model = self._machine, self._machine.store, history.states[entry.index]
         found = StateSummary(
@@ -122,8 +126,11 @@ class ApplyCheck(StepCheck):
                 log_index=entry.index,
             )
 
-    def _check_result(self, entry: Entry, result: Applied, history: History) -> None:
+    def _check_result(self, entry: Entry, result: Applied | None, history: History) -> None:
         """Check that only the first entry with a request id is executed, and with the model's outcome."""
+        if result is None:
+            self.fail(RESPONSE, f"applied entry {entry.index}, but dropped its result", log_index=entry.index)
+            return
         first = history.request_ids.index_of(result.request_id)  # 0 if the model executes none
         if first and history.entries[first - 1].data != entry.data:
             self.fail(
@@ -141,7 +148,7 @@ class ApplyCheck(StepCheck):
                 f"executed the request in entry {entry.index}, which is a duplicate",
                 log_index=entry.index,
             )
-        elif (write := history.writes.get(entry.index)) is not None:
+        elif (write := history.writes.get(entry.index)) is not None:  # other commands show only in the state
             found = type(result.error).__name__ if result.error else "success"
             expected = write.result.__name__ if is_error(write.result) else "success"
             if found != expected:
@@ -169,7 +176,7 @@ class ApplyCheck(StepCheck):
             return
         error = future.exception()
         if error is not None and not isinstance(error, RequestError):
-            return  # the outcome is reported as unknown
+            return  # it has no result; the checks of availability judge such errors
         if known is None:
             self.fail(RESPONSE, f"answered its request {request.sequence} before applying it")
             return

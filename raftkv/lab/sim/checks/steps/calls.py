@@ -105,8 +105,13 @@ class CallOptionsCheck(StepCheck):
             self.fail(
                 OPTIONS, f"reported a deadline after {seconds:.3f} s to a call with {wanted}", **call.facts()
             )
-        elif isinstance(call.answer, InternalError) and not isinstance(call.request, SnapshotRequest):
+        elif isinstance(call.answer, InternalError) and not self._may_lose_file(call):
             self.fail(STATUS, f"answered with the internal error '{call.answer}'", **call.facts())
+
+    def _may_lose_file(self, call: ApiCall) -> bool:
+        """Return whether a call is a backup whose file a disk error or a stop may have ended."""
+        has_cause = bool(self.member.disk.failed_calls) or self.probe.is_stopping
+        return isinstance(call.request, SnapshotRequest) and has_cause
 
 
 class _RefusedRenewals:

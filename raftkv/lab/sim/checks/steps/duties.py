@@ -21,7 +21,6 @@ from raftkv.lab.sim.world.world import World
 from raftkv.raft import Entry, EntryKind, Message, Role, Status
 from raftkv.raft.messages import PreVoteReply, RequestVoteReply
 from raftkv.raft.quorum import acknowledged_by_majority, is_majority
-from raftkv.schema.maintenance import AlarmType
 from raftkv.server.node import transfer
 from raftkv.server.node.node import Node
 from raftkv.server.node.transport import Refusal
@@ -279,9 +278,7 @@ def check_records(world: World, members: Sequence[Member]) -> None:
     """Check that a cluster that has been stable for a while has recorded its healthy ``members``."""
     healthy = {member.number for member in members}
     for member in members:
-        if (node := member.node) is None or node.machine.alarms.raised(AlarmType.CORRUPT):
-            continue
-        if missing := _missing_record(member, node, healthy):
+        if (node := member.node) is not None and (missing := _missing_record(member, node, healthy)):
             world.fail(
                 RECORDS,
                 f"{member.name} is healthy, but the cluster has not recorded {missing}",

@@ -127,21 +127,24 @@ class HousekeepingCheck(StepCheck):
         if self._has_garbage or node.compactor.discarding:
             yield f"stopped freeing compacted or replaced state after {self._slices} slices"
         # The rest is the snapshotter's work, which is overdue only if that task is idle.
-        if not self._is_idle or Part.SNAPSHOTS not in self.probe.core.parts:
+        if not self._is_idle:
             return
         if self._answered < self._requested:
             yield f"has answered only {self._answered} of {self._requested} requests for a snapshot"
-        yield from self._overdue_snapshot()
-        if node.snapshots() and not (self.probe.has_queued_writes or node.installer.fetcher.is_fetching):
+        if Part.SNAPSHOTS in self.probe.core.parts:
+            yield from self._overdue_snapshot()
+        if node.snapshots():
             yield from self._log_not_compacted()
-            yield from self._files_not_deleted()
+            # The file of a leader's snapshot exists before the WAL registers it.
+            if not (self.probe.has_queued_writes or node.installer.fetcher.is_fetching):
+                yield from self._files_not_deleted()
 
     def _overdue_snapshot(self) -> Iterator[str]:
         """Describe a snapshot that is due, unless the snapshotter is waiting to retry a failed one."""
         newest = self.probe.store.newest
         index = newest.snapshot.index if newest else 0
         limit = self.node.config.snapshot_count
-        if "snapshot-log-bytes" in self.world.scenario.options:  # a large snapshot stretches the limit
+        if newest and newest.size >= retention.MIN_SNAPSHOT_BYTES:  # a large snapshot stretches the limit
             limit *= 2 * retention.MAX_LIMIT_FACTOR
         if self.probe.index - index > limit and self._ticks > self._retry_tick:
             yield f"takes no snapshot, although it has applied more than {limit} entries after index {index}"
@@ -151,6 +154,7 @@ class HousekeepingCheck(StepCheck):
         node = self.node
         newest = node.snapshots()[-1].snapshot.index
         tail = min(retention.TAIL_ENTRIES, node.config.snapshot_count)  # kept for slow followers
+        # Another core may keep more. Entries that were kept for a follower stay until the next snapshot.
         may_compact = self.world.applies("log compacted", self.is_own_core and not self._holds_log)
         if may_compact and (first := node.status().log.first_index) <= newest - tail:
             yield f"keeps entry {first} in memory, although it has a snapshot at index {newest}"
@@ -171,7 +175,8 @@ class HousekeepingCheck(StepCheck):
         needed = {f"{SNAPSHOTS}/{snapshot_name(snapshot)}" for snapshot in registered}
         unneeded = [path for path in disk.names if path.endswith(SUFFIX) and path not in needed]
         oldest = registered[0].index
-        # A segment's ``last_index`` is where the log ended when that segment began.
+        # A segment's ``last_index`` is where the log ended when that segment began. If that is exactly
+        # ``oldest``, the segment may have begun after the last clean-up. A start only schedules a clean-up.
         first_segment_is_covered = len(segments) > 1 and segments[1].last_index < oldest
         if first_segment_is_covered and not self.probe.is_clean_up_due:
             unneeded.append(segments[0].path)

@@ -28,7 +28,6 @@ class _Stored:
 
     start: int  # the value of ``Member.starts`` when it was last opened
     durable: LogState
-    failed_calls: set[str]  # of the disk since that start
     attempted: list[LogState] = field(default_factory=list)  # batches whose outcome is unknown
     segments: dict[int, str] = field(default_factory=dict)  # by index: the path that holds the entry
     committed: int = 0  # the highest index committed anywhere when the last batch was written
@@ -67,7 +66,6 @@ class RecoveryCheck(StepCheck):
         self._stored = stored = _Stored(
             start=member.starts,
             durable=self.probe.wal_state,
-            failed_calls=member.disk.failed_calls,
             committed=self.committed.end,
             given=wal.hard_state.commit,
         )
@@ -103,14 +101,14 @@ class RecoveryCheck(StepCheck):
             self.fail(
                 RECOVERED, f"recovered {_described(found)}, but had stored {_described(stored.durable)}"
             )
-        self._check_newest_restored(stored, missed_a_start=missed_a_start)
+        self._check_newest_restored()
 
-    def _check_newest_restored(self, stored: _Stored, *, missed_a_start: bool) -> None:
+    def _check_newest_restored(self) -> None:
         """Check that the member starts from its newest snapshot, unless that was corrupt or unreadable."""
         member, recovered = self.member, self.startup.recovered
         newest = recovered.snapshots[-1].snapshot.index if recovered.snapshots else 0
-        # After a read error, an earlier start may have set the file aside without updating the WAL yet.
-        read_failed = missed_a_start or "read" in stored.failed_calls | member.disk.failed_calls
+        # Only a read error in this start counts. A file that an earlier one set aside must be reinstated.
+        read_failed = "read" in member.disk.failed_calls
         is_damaged = any(path.startswith(f"{SNAPSHOTS}/{newest:016x}-") for path in member.damaged)
         is_intact = not (is_damaged or read_failed)
         if self.world.applies("newest snapshot restored", is_intact) and self.probe.index != newest:
