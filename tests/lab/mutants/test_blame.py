@@ -13,8 +13,13 @@ from raftkv.lab.sim.search.tiers import Tier
 
 MAX_SEEDS = 60
 
-BLAMED = {"R4": "get|read|range|txn|list", "Z5": "lock|campaign", "T4": "watch"}
-"""Mutants that give a wrong answer to a read, a lock and a watch, with the words of such requests."""
+BLAMED = {
+    "B8": "get|read|range|txn|list",
+    "R4": "get|read|range|txn|list|keepalive",
+    "Z5": "lock|campaign",
+    "T4": "watch",
+}
+"""Mutants that wrongly answer a read, a keepalive, a lock or a watch, with the words of such requests."""
 
 
 def marked_request(name, seed):

@@ -36,6 +36,7 @@ from raftkv.server.node.display import (
     shortened,
     state_of,
 )
+from raftkv.text.values import plain
 from raftkv.trace import Event, LeaderChanged, LogTruncated, RoleChanged, VoteCast, describe
 from raftkv.viewer import FORMAT, Document
 
@@ -365,6 +366,10 @@ class RunTimeline(Listener):
         added = self._add_operation(f"c{call.client}", member_name(call.member), text, call.begun)
         if facts.answer:
             added.update(end=_rounded(result.failed_at), outcome="ok")
+        elif call.ended is not None and call.result is not None:  # the check failed before the answer left
+            outcome = "fail" if isinstance(call.result, Exception) else "ok"
+            answer = shortened(plain(call.result), MAX_ANSWER_CHARS)
+            added.update(end=_rounded(call.ended), outcome=outcome, answer=answer)
         return added
 
     def _stop_at_failure(self, result: Result) -> int | None:
