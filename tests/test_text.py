@@ -84,8 +84,17 @@ def test_a_file_may_be_in_windows_1252_or_the_systems_code_page(system, encoding
     assert decode(text.encode()) == text
 
 
-def test_a_bom_is_no_part_of_a_file_that_goes_on_in_a_code_page():
-    assert decode("name\n".encode("utf-8-sig") + "Anna Müller\n".encode("cp1252")) == "name\nAnna Müller\n"
+@pytest.mark.parametrize(
+    ("data", "line"),
+    [
+        ("name\nJosé\n".encode("utf-8-sig") + "Anna Müller\n".encode("cp1252"), 3),
+        ("name\r\n".encode("utf-8-sig") + b"\x81\r\n", 2),
+        ("张伟".encode("utf-16")[:-1], 1),
+    ],
+)
+def test_a_file_that_contradicts_its_bom_is_refused_with_its_line(data, line):
+    with pytest.raises(TextError, match=f"line {line}: .*byte order mark.*as UTF-8"):
+        decode(data)
 
 
 def test_only_a_code_page_gets_a_warning_and_only_once():

@@ -64,8 +64,8 @@ def warn_once(text: str) -> None:
 def decode(data: bytes, name: str = "", warn: Callable[[str], None] = warn_once) -> str:
     """Return the text of a file, without its BOM and with LF line ends. Raises TextError.
 
-    The encoding is the first that fits of: the BOM's, UTF-8, this system's code page, and Windows-1252. Since
-    the last two are only a guess, a file that has a ``name`` then gets a warning.
+    A BOM decides the encoding. Without one, it is the first that fits of UTF-8, this system's code page, and
+    Windows-1252. Since the last two are only a guess, a file that has a ``name`` then gets a warning.
     """
     from bs4 import UnicodeDammit  # slow to import, and most commands read no file
 
@@ -73,6 +73,9 @@ def decode(data: bytes, name: str = "", warn: Callable[[str], None] = warn_once)
         return ""
     found = UnicodeDammit(data, user_encodings=["utf-8", locale.getencoding(), "cp1252", _NOTHING_FITS])
     text, encoding = _plain(found.unicode_markup or ""), found.original_encoding or _NOTHING_FITS
+    if found.detector.sniffed_encoding not in (None, encoding):
+        reason = "not in the encoding of the file's byte order mark; retype the line, and save it as UTF-8"
+        raise TextError(_first_line_outside_utf_8(data), reason)
     if encoding == _NOTHING_FITS:
         raise TextError(
             _first_line_outside_utf_8(data), "not text in a known encoding; save the file as UTF-8"
