@@ -130,29 +130,31 @@ class Process(NamedTuple):
         return bool(done)
 
     def _find(self) -> psutil.Process | None:
+        """Return the recorded process, or None if it has exited or the system hides it."""
         _reap()
         if self.pid <= 0 or not self.started:
             return None
         with _if_visible():
             process = psutil.Process(self.pid)
-            if not self._is_same(process):
-                return None
-            if _has_exited(process):
-                return None
-            # A process has no command line between spawn and exec, or while it exits. On other systems than
-            # Linux, Python replaces its own.
-            if not self.command or not _has_proc() or _arguments(process) in ((), self.command):
+            if self._is_same(process) and not _has_exited(process) and self._has_command(process):
                 return process
         return None
 
     def _is_same(self, process: psutil.Process) -> bool:
         """Return whether the process that has the pid now is the one that was recorded."""
-        if self.started == _start_time(self.pid) or _is_from_ps(self.started, process):
+        if self.started == _start_time(self.pid):
             return True
-        # Without /proc, psutil can shift a start time after the clock was set, and 0.3.0 recorded a hash in
-        # its place. A stranger with the same pid does not have the mark.
-        may_differ = self.started.startswith(_CREATED_AT) or self.started.removeprefix("-").isdigit()
-        return may_differ and bool(self.mark) and self.mark in process.environ()
+        # Without /proc, psutil can shift a start time after the clock was set. A stranger with the same pid
+        # does not have the mark.
+        may_have_shifted = self.started.startswith(_CREATED_AT)
+        return may_have_shifted and bool(self.mark) and self.mark in process.environ()
+
+    def _has_command(self, process: psutil.Process) -> bool:
+        """Return whether a process has the recorded command line, or that cannot be told."""
+        if not self.command or not _has_proc():  # on other systems than Linux, Python replaces its own
+            return True
+        arguments = _arguments(process)  # there are none between spawn and exec, or during an exit
+        return not arguments or arguments == self.command
 
 
 class ProcessTree(Process):
@@ -447,8 +449,3 @@ def _start_ticks(pid: int) -> int:
         # The second field is the program's name in parentheses, and may contain any character.
         _, _, after_name = file.read().rpartition(b")")
     return int(after_name.split()[19])  # field 22 in proc(5), starttime
-
-
-def _is_from_ps(started: str, process: psutil.Process) -> bool:
-    """Return whether ``started`` is the start time as ``ps`` gave it to 0.2.0 (UTC) or 0.1.0 (local time)."""
-    return started in (time.asctime(zone(process.create_time())) for zone in (time.gmtime, time.localtime))

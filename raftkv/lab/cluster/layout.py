@@ -170,7 +170,8 @@ class Layout(NamedTuple):
         data = self.data(member)
         patterns = (MEMBER, DRAFT, f"{OLD_MEMBER_PREFIX}*", f"{MOVE_PREFIX}local-*")
         directories = [path for pattern in patterns for path in data.glob(f"{pattern}/")]
-        return [*marks, log, log.with_suffix(".1"), process, process.with_suffix(".new"), *directories]
+        drafts = process.parent.glob(f"{process.name}.*.new")
+        return [*marks, log, log.with_suffix(".1"), process, *drafts, *directories]
 
     def core_of(self, member: MemberPlace) -> str:
         """Return the core that a member runs, or "" for the built-in one."""

@@ -17,10 +17,8 @@ __all__ = ["Process", "command_line", "load", "running_clusters", "save", "wait_
 
 def save(process: Process, path: Path) -> None:
     """Write a process's identity to a file atomically."""
-    draft = path.with_suffix(".new")
     fields = {**process._asdict(), "directory": str(path.parent.resolve())}
-    draft.write_text(json.dumps(fields) + "\n", encoding="utf-8")
-    files.replace(draft, path)
+    files.write_atomically(path, f"{json.dumps(fields)}\n".encode())
 
 
 def load(path: Path) -> Process | None:
@@ -31,14 +29,14 @@ def load(path: Path) -> Process | None:
     try:
         fields = json.loads(path.read_text(encoding="utf-8"))
         pid, started, command = fields["pid"], fields["started"], fields["command"]
+        original = Path(fields["directory"])
     except FileNotFoundError, ValueError, KeyError, TypeError:
         return None
     if not isinstance(pid, int) or pid <= 1 or not isinstance(started, str) or not isinstance(command, list):
         return None
-    words = tuple(str(word) for word in command)
-    if _is_copy(path.parent, fields.get("directory") or _directory_in(words)):
+    if _is_copy(path.parent, original):
         return None
-    return Process(pid, started, words, _mark(fields.get("mark")))
+    return Process(pid, started, tuple(map(str, command)), _mark(fields.get("mark")))
 
 
 def running_clusters() -> dict[int, Path]:
@@ -56,15 +54,13 @@ def running_clusters() -> dict[int, Path]:
 
 
 def _directory_in(command: Sequence[str]) -> str:
-    """Return a member's directory as its command line shows it. Releases up to 0.3.0 did not record it."""
+    """Return a member's directory as its command line shows it, or ""."""
     data_dirs = [value for flag, value in pairwise(command) if flag == "--data-dir"]
     return str(Path(data_dirs[0]).parent) if data_dirs else ""
 
 
-def _is_copy(directory: Path, original: object) -> bool:
+def _is_copy(directory: Path, original: Path) -> bool:
     """Return whether ``directory`` is a copy of the recorded ``original``, which still exists elsewhere."""
-    if not original or not isinstance(original, str):
-        return False
     try:
         return not directory.samefile(original)
     except FileNotFoundError, NotADirectoryError:

@@ -8,7 +8,6 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 from types import SimpleNamespace
 
 import psutil
@@ -104,14 +103,6 @@ def test_a_missing_program_raises_the_same_error_without_setsid(monkeypatch, tmp
     remove_setsid(monkeypatch, tmp_path)
     with pytest.raises(FileNotFoundError, match="no-such-program"):
         processes.start([str(tmp_path / "no-such-program")], tmp_path / "log", {})
-
-
-@pytest.mark.parametrize("zone", [time.gmtime, time.localtime], ids=["0.2.0", "0.1.0"])
-def test_a_process_that_a_release_recorded_with_ps_is_recognized(zone, monkeypatch, tmp_path):
-    remove_proc(monkeypatch, tmp_path)
-    created = psutil.Process().create_time()
-    assert processes.Process(os.getpid(), time.strftime("%c", zone(created)), ()).is_alive()
-    assert not processes.Process(os.getpid(), time.strftime("%c", zone(created - 5)), ()).is_alive()
 
 
 def test_without_the_table_of_all_sockets_each_process_is_asked_for_its_ports(monkeypatch):
@@ -231,13 +222,12 @@ def test_a_reused_pid_is_not_recognized_whatever_the_hash_of_psutil_is(monkeypat
     assert recorded.is_alive()
     monkeypatch.setattr(psutil.Process, "create_time", lambda self: 1.0)
     assert not recorded.is_alive()
-    assert not recorded._replace(started=str(os.getpid())).is_alive(), "as release 0.3.0 recorded it"
 
 
-def test_a_process_that_a_release_recorded_with_a_hash_is_recognized_by_its_mark(monkeypatch, tmp_path):
+def test_a_process_whose_start_time_has_shifted_is_recognized_by_its_mark(monkeypatch, tmp_path):
     remove_proc(monkeypatch, tmp_path)
     process = processes.start([sys.executable, "-c", REPORT], tmp_path / "log", {})
     try:
-        assert wait_until(process._replace(started="-4711").is_alive, SECONDS)
+        assert wait_until(process._replace(started="created at 1.000000").is_alive, SECONDS)
     finally:
         process.kill()

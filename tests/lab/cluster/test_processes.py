@@ -84,10 +84,12 @@ def test_the_same_pid_with_another_start_or_command_is_another_process(
     assert process.wait_gone(SECONDS)
 
 
+RECORD = {"pid": 4711, "started": "boot:17", "command": [], "directory": "/moved/away"}
+
+
 @pytest.mark.parametrize("more", [{}, {"mark": "PATH"}, {"mark": 1}])
 def test_process_file_without_a_valid_mark_has_none(tmp_path: Path, more: dict) -> None:
-    """0.2.0 wrote none."""
-    (tmp_path / "file").write_text(json.dumps({"pid": 4711, "started": "boot:17", "command": [], **more}))
+    (tmp_path / "file").write_text(json.dumps(RECORD | more))
     assert load(tmp_path / "file") == Process(4711, "boot:17", (), "")
 
 
@@ -98,14 +100,24 @@ def test_process_file_round_trip(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.iterdir()] == ["process.json"]
 
 
+def test_a_copied_process_file_names_no_process_and_a_moved_one_does(tmp_path: Path) -> None:
+    process = Process(4711, "boot:17", ())
+    (original := tmp_path / "original").mkdir()
+    save(process, original / "process.json")
+    assert load(original.copy(tmp_path / "copy") / "process.json") is None
+    assert load(original.rename(tmp_path / "moved") / "process.json") == process
+
+
 @pytest.mark.parametrize(
     "fields",
     [
-        {"pid": 1, "started": "x", "command": []},
-        {"pid": -1, "started": "x", "command": []},
-        {"pid": "4711", "started": "x", "command": []},
-        {"pid": 4711, "started": None, "command": []},
-        {"pid": 4711, "started": "x", "command": "sh"},
+        RECORD | {"pid": 1},
+        RECORD | {"pid": -1},
+        RECORD | {"pid": "4711"},
+        RECORD | {"started": None},
+        RECORD | {"command": "sh"},
+        RECORD | {"directory": None},
+        {"pid": 4711, "started": "x", "command": []},
         {"pid": 4711},
         [4711],
         None,
