@@ -175,7 +175,7 @@ class LocalCluster:
         members that this call started. With ``keep_majority``, the first two leave a majority running.
         """
         with exclusive(self.layout.root), turn_to_start(self.layout.ports, seconds):
-            self._settle_move()
+            self._prepare_start()
             for member in self.layout.members:
                 if self.resume(member.name):
                     self._say(f"resumed {member.name}, which was paused")
@@ -295,7 +295,7 @@ class LocalCluster:
         """
         member, flags = self.layout.member(name), flags or {}
         with exclusive(self.layout.root):
-            self._settle_move()
+            self._prepare_start()
             # A joining member asks the cluster, which admits it only if it was removed and added again.
             if flags.get("initial-cluster-state") != "existing":
                 self._prepare_empty_start([member])
@@ -569,8 +569,6 @@ class LocalCluster:
         directory.mkdir(mode=0o700, exist_ok=True)
         self.layout.failure_file(member).unlink(missing_ok=True)
         self._may_start_empty.discard(member.name)
-        if member.name in self.layout.have_run:  # if that was inferred from a missing log, it must stay known
-            self.layout.answered_file(member).touch()
         log = self.layout.log(member)
         if log.exists() and log.stat().st_size > _MAX_LOG_BYTES:
             log.replace(log.with_name("log.1"))
@@ -718,6 +716,11 @@ class LocalCluster:
                 self._save(moved)
         self._say(f"the cluster's ports were taken, so it has moved to others, with its data{old_files}")
 
+    def _prepare_start(self) -> None:
+        """Catch up with what other commands did before this one got the cluster's lock, which it holds."""
+        self._settle_move()
+        self.layout = self.layout._replace(have_run=layouts.settle_have_run(self.layout.root))
+
     def _settle_move(self) -> None:
         """Finish or undo a move to other ports that was interrupted. The caller holds the cluster's lock."""
         if self.layout.unsettled_moves():
@@ -781,8 +784,6 @@ class LocalCluster:
         finally:
             self._note("")
         # From now on, missing data means that a member has lost it; see ``_without_data``.
-        for member in started:
-            self.layout.answered_file(member).touch()
         names = {member.name for member in started}
         if not names <= self.layout.have_run:
             # Another command may have changed the layout before this one got the cluster's lock.
@@ -801,7 +802,7 @@ class LocalCluster:
         if wanted != self.layout:
             self.check_stopped()
             with exclusive(self.layout.root):
-                self._save(wanted)
+                self._save(wanted._replace(have_run=layouts.load(wanted.root).have_run))
 
     def _why_not_up(self, failed: Sequence[MemberPlace]) -> str:
         """Return why the members other than the ``failed`` ones are not ready, or ""."""

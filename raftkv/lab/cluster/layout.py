@@ -125,8 +125,7 @@ class Layout(NamedTuple):
 
     def has_lost_data(self, member: MemberPlace) -> bool:
         """Return whether the member once had data, and has none now."""
-        has_run = member.name in self.have_run or self.answered_file(member).exists()
-        return has_run and not self.has_data(member)
+        return member.name in self.have_run and not self.has_data(member)
 
     def has_failed(self, member: MemberPlace) -> bool:
         """Return whether starting the member is likely to fail: it did last time, or its data is lost."""
@@ -144,7 +143,7 @@ class Layout(NamedTuple):
         return [path for member in self.members for path in self.data(member).glob(f"{MOVE_PREFIX}local-*")]
 
     def answered_file(self, member: MemberPlace) -> Path:
-        """Return the file that marks that the member has once responded. Releases before 0.9.8 need it."""
+        """Return the file with which releases up to 0.11.0 marked that the member had once responded."""
         return self.folder(member) / "answered"
 
     def failure_file(self, member: MemberPlace) -> Path:
@@ -508,6 +507,17 @@ def load(root: Path) -> Layout:
         raise NotOurs(
             f"{marker} was not written by this version of raftkv ({type(error).__name__}: {error})"
         ) from None
+
+
+def settle_have_run(root: Path) -> frozenset[str]:
+    """Return the members that have run. The caller holds the cluster's lock, and is about to start some.
+
+    If they had to be inferred, they are saved, because a start creates the log whose absence is the evidence.
+    """
+    layout = load(root)
+    if "have_run" not in json.loads((root / MARKER).read_bytes()):
+        save(layout)
+    return layout.have_run
 
 
 def _infer_have_run(layout: Layout) -> list[str]:

@@ -209,10 +209,9 @@ def test_full_store(command):
     ],
 )
 def test_advice_for_n3_depends_on_the_data_and_the_member_list(tmp_path, with_data, entry, expected):
-    layout = plan(tmp_path, 3)
+    layout = plan(tmp_path, 3)._replace(have_run=frozenset({"n1", "n2", "n3"}))
     for member in layout.members:
         layout.data(member).mkdir(parents=True)
-        layout.answered_file(member).touch()
         if member.name in with_data:
             asyncio.run(write_log(DataDir(str(layout.data(member))), [1]))
     *others, n3 = layout.members
@@ -233,10 +232,9 @@ def test_a_voter_that_has_run_at_another_address_counts_toward_the_majority(tmp_
 
 def advice_with_logs(root, damaged=(), **terms):
     """Return the advice for five members, of which those named have a log with entries of these terms."""
-    layout = plan(root, 5)
+    layout = plan(root, 5)._replace(have_run=frozenset({"n1", "n2", "n3", "n4", "n5"}))
     for member in layout.members:
         layout.folder(member).mkdir()
-        layout.answered_file(member).touch()
     for name, own_terms in terms.items():
         asyncio.run(write_log(DataDir(str(layout.data(layout.member(name)))), own_terms))
     for name in damaged:

@@ -355,8 +355,7 @@ def test_deleted_members_of_a_restored_cluster_do_not_found_an_empty_one(command
         content = json.loads((command.root / MARKER).read_bytes())
         del content["have_run"]
         (command.root / MARKER).write_text(json.dumps(content))
-    else:
-        (command.root / "n1" / "answered").unlink()  # as if only its data had been put back
+        (command.root / "n1" / "answered").touch()
     for name in ("n2", "n3"):
         shutil.rmtree(command.root / name)
     for words in (("up",), ("restart", "n2", "n3")):

@@ -10,7 +10,8 @@ import pytest
 
 from raftkv.errors import RaftKvError
 from raftkv.lab.cluster import LocalCluster, free_ports
-from raftkv.lab.cluster.errors import ClusterRunning, NotHealthy, NotOurs, WrongArguments
+from raftkv.lab.cluster.errors import ClusterRunning, DataLost, NotHealthy, NotOurs, WrongArguments
+from raftkv.lab.cluster.layout import MARKER, load
 from raftkv.platform import files
 from raftkv.server.datadir.layout import DataDir
 from tests.cli.cluster.logs import write_log
@@ -57,15 +58,39 @@ def test_a_copy_of_the_directory_leaves_the_original_alone(cluster: LocalCluster
     cluster.up()
     copy = LocalCluster.open(shutil.copytree(cluster.layout.root, tmp_path / "copy"))
     assert copy.down() == []
-    record = copy.layout.process_file(copy.layout.members[0])
-    as_released = {
-        name: value for name, value in json.loads(record.read_text()).items() if name != "directory"
-    }
-    record.write_text(json.dumps(as_released))
-    assert copy.down() == []
     with pytest.raises(NotHealthy, match="must be running"):
         copy.add(free_ports(2))
     assert cluster.down() == ["n1"]
+
+
+@pytest.mark.parametrize("start", [LocalCluster.up, lambda cluster: cluster.restart("n2")])
+def test_lost_data_is_noticed_by_a_command_that_began_before_the_first_start(tmp_path: Path, start) -> None:
+    first = LocalCluster.open_or_create(tmp_path / "cluster", 2, free_ports(4))
+    second = LocalCluster.open(first.layout.root)
+    try:
+        first.up()
+        first.down()
+        shutil.rmtree(first.layout.data(first.layout.member("n2")))
+        with pytest.raises(DataLost, match="the data of n2 is missing"):
+            start(second)
+    finally:
+        first.down()
+
+
+def test_what_an_old_marker_lacks_is_saved_before_a_start_creates_a_log(tmp_path: Path) -> None:
+    cluster = LocalCluster.open_or_create(tmp_path / "cluster", 2, free_ports(4))
+    root = cluster.layout.root
+    content = json.loads((root / MARKER).read_bytes())
+    del content["have_run"]
+    (root / MARKER).write_text(json.dumps(content))
+    (root / "n1").mkdir()
+    (root / "n1" / "answered").touch()
+    try:
+        LocalCluster.open(root).up()
+    finally:
+        cluster.down()
+    assert load(root).have_run == {"n1", "n2"}
+    assert cluster.clean() == []
 
 
 def test_a_copy_of_a_temporary_cluster_is_kept_and_leaves_the_link_alone(tmp_path: Path, monkeypatch) -> None:
