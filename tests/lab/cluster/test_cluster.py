@@ -157,8 +157,8 @@ def test_a_token_that_others_could_read_is_replaced(cluster: LocalCluster) -> No
 def test_faults_work_on_a_disk_without_modes(cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     open_file, said = files.open_file, []
 
-    def without_modes(path, flags):
-        descriptor = open_file(path, flags)
+    def without_modes(path, *options):
+        descriptor = open_file(path, *options)
         Path(path).chmod(0o777)
         return descriptor
 
