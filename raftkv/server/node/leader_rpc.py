@@ -4,7 +4,7 @@ A client may contact any member, but only the leader can change the configuratio
 ``LeaderRpc`` forwards such requests to it.
 
 On the wire, a request is a msgpack array ``[kind, fields...]``, and a response is ``[0, value]`` or ``[1,
-error, argument]``. An older member rejects a kind that it does not know with NotCapable.
+error, argument]``. A member rejects a kind that it does not know with NotCapable.
 """
 
 import asyncio
@@ -276,7 +276,7 @@ class LeaderRpc:
             raise RequestTimedOut("the leader did not respond") from None
 
     async def _forward(self, leader: int, request: RpcRequest, deadline: float) -> Any:
-        """Send an idempotent request. A renewal goes in a batch if the leader accepts that."""
+        """Send an idempotent request. A renewal goes in a batch, unless the leader wants it alone."""
         if isinstance(request, KeepAlive):
             ttl = await self._renewals.renew(leader, request.lease)
             if ttl is not None:
@@ -351,10 +351,7 @@ class LeaderRpc:
         """
         if len(leases) == 1:
             return [await self._send_repeatedly(leader, KeepAlive(leases[0]), self._timeout, is_awaited)]
-        try:
-            ttls = await self._send_repeatedly(leader, KeepAliveBatch(leases), self._timeout, is_awaited)
-        except errors.NotCapable:  # the leader runs an older version
-            return [None] * len(leases)
+        ttls = await self._send_repeatedly(leader, KeepAliveBatch(leases), self._timeout, is_awaited)
         if not isinstance(ttls, list) or len(ttls) != len(leases):
             raise PeerProtocolError(f"malformed response to {len(leases)} renewals")
         return ttls

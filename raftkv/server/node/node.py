@@ -91,7 +91,7 @@ class Identity:
     member_id: int
     cluster_id: int
     boot: int
-    started: int = 0
+    started: int
 
 
 class BackgroundTask(NamedTuple):

@@ -29,8 +29,6 @@ _LEFT_OVER = (
     "running: stop that one"
 )
 
-_NOBODY = Introduction()
-
 
 class PeerGate:
     """Tracks the storage ids and restarts of a member's peers; implements ``transport.Handshake``.
@@ -102,10 +100,7 @@ class PeerGate:
     def introduce(
         self, peer: int, introduction: Introduction, has_stream_from: Callable[[int], bool]
     ) -> bool:
-        """Record the introduction of a new stream; return whether the peer has restarted since its last one.
-
-        An older release does not identify its process, so each of its streams counts as a restart.
-        """
+        """Record a new stream's introduction; return whether the peer has restarted since its last one."""
         if len(self._peers) >= MAX_INTRODUCTIONS:
             # A connected peer may be a member that this log does not show yet.
             members = self._core.status().configuration.members
@@ -114,14 +109,14 @@ class PeerGate:
             }
         before = self._peers.get(peer)
         self._peers[peer] = introduction
-        restarted = before is not None and (before != introduction or not introduction.started)
+        restarted = before is not None and before != introduction
         if restarted:
             self._restarted[peer] = introduction
         return restarted
 
     def admits(self, message: Message) -> bool:
         """Return whether the voting rule lets the core have a message from its sender's current stream."""
-        storage_id = self._peers.get(message.source, _NOBODY).storage_id
+        storage_id = self._storage_of(message.source)
         if self._rule.admits(message, storage_id):
             return True
         if isinstance(message, PreVoteReply | RequestVoteReply) and message.granted:
@@ -152,22 +147,18 @@ class PeerGate:
             return 0  # after a restart, the leader's matchIndex may be that of another directory
         if member == self._member_id:
             return self.introduction.storage_id
-        status, introduction = self._core.status(), self._peers.get(member, _NOBODY)
+        status = self._core.status()
         progress = status.peers.get(member)
         is_founder = status.configuration_index == 1
         has_caught_up = progress is not None and progress.match_index >= status.configuration_index
-        return introduction.storage_id if is_founder or has_caught_up else 0
+        return self._storage_of(member) if is_founder or has_caught_up else 0
 
     def report_restarts(self) -> None:
         """Report restarted peers to the core. Call this before stepping messages from their new streams."""
         while self._restarted:
             peer, introduction = self._restarted.popitem()
             progress = self._core.status().peers.get(peer)
-            if (
-                progress is not None
-                and introduction.started
-                and introduction.last_index < progress.match_index
-            ):
+            if progress is not None and introduction.last_index < progress.match_index:
                 self._emit(PeerLostEntries(peer, progress.match_index, introduction.last_index))
             self._core.report(peer, PeerEvent.RESTARTED)
 
@@ -181,6 +172,11 @@ class PeerGate:
             self._dropped_votes.clear()
         elif self._refusals:
             self._check_refusals()
+
+    def _storage_of(self, peer: int) -> int:
+        """Return the storage id of a peer's latest stream; 0 if it has not opened one."""
+        introduction = self._peers.get(peer)
+        return 0 if introduction is None else introduction.storage_id
 
     def _report_dropped_vote(self, voter: int, storage_id: int) -> None:
         """Log it once for each voter and time without a leader: the election is repeated again and again."""

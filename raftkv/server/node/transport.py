@@ -41,15 +41,15 @@ class Connection(NamedTuple):
 
 
 class Introduction(NamedTuple):
-    """A member's description of itself when it opens a stream; all zero from an older release.
+    """A member's description of itself when it opens a stream.
 
     ``storage_id`` identifies its WAL and ``started`` its process. ``last_index`` is the end of its log when
     that process started.
     """
 
-    storage_id: int = 0
-    started: int = 0
-    last_index: int = 0
+    storage_id: int
+    started: int
+    last_index: int
 
 
 class Refusal(NamedTuple):

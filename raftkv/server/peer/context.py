@@ -110,7 +110,7 @@ class TransportContext(NamedTuple):
 
 def check_storage(hello: Hello, handshake: Handshake) -> None:
     """Raise Refused unless a peer runs on the storage that the cluster recorded for it."""
-    if reason := handshake.check_storage(hello.source, hello.introduction.storage_id):
+    if reason := handshake.check_storage(hello.source, hello.stream_introduction().storage_id):
         raise Refused(WRONG_STORAGE, reason, hello.source)
 
 

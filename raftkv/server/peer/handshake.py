@@ -47,14 +47,8 @@ OTHER_ORIGIN: Final = (
     f"--force-new-cluster, or bootstrapped with other --initial-* flags. {REJOIN}"
 )
 
-_OPTIONAL_HEADERS: Final = (
-    TARGET_STORAGE_HEADER,
-    TARGET_NAME_HEADER,
-    TOKEN_HEADER,
-    STORAGE_HEADER,
-    STARTED_HEADER,
-    LAST_INDEX_HEADER,
-)
+_OPTIONAL_HEADERS: Final = (TARGET_STORAGE_HEADER, TARGET_NAME_HEADER, TOKEN_HEADER)
+_INTRODUCTION_HEADERS: Final = (STORAGE_HEADER, STARTED_HEADER, LAST_INDEX_HEADER)
 _MAX_ID: Final = 2**64 - 1
 _MAX_URLS_CHARS: Final = 2048
 
@@ -99,7 +93,7 @@ class Hello(NamedTuple):
     version: str = __version__
     urls: tuple[str, ...] = ()
     level: int = SUPPORTED_LEVEL
-    introduction: Introduction = Introduction()
+    introduction: Introduction | None = None
     target_storage_id: int = 0
     target_name: int = 0
     token: int = 0
@@ -113,10 +107,19 @@ class Hello(NamedTuple):
         has_its_name = self.target_name in (0, fingerprint(name))
         return has_its_name and (self.target == member_id or self.token == fingerprint(token))
 
+    def stream_introduction(self) -> Introduction:
+        """Return the introduction, which the hello of a stream must have. Raises Refused (400)."""
+        if self.introduction is None:
+            reason = f"peer {self.source:x} (raftkv {self.version}) has not sent the header {STORAGE_HEADER}"
+            raise Refused(400, reason, self.source)
+        return self.introduction
+
     def headers(self) -> dict[str, str]:
         """Return the hello as HTTP headers."""
-        numbers = (self.target_storage_id, self.target_name, self.token, *self.introduction)
-        optional = zip(_OPTIONAL_HEADERS, numbers, strict=True)
+        numbers = (self.target_storage_id, self.target_name, self.token)
+        optional = list(zip(_OPTIONAL_HEADERS, numbers, strict=True))
+        if self.introduction is not None:
+            optional += zip(_INTRODUCTION_HEADERS, self.introduction, strict=True)
         return {
             CLUSTER_HEADER: f"{self.cluster_id:x}",
             SOURCE_HEADER: f"{self.source:x}",
@@ -136,9 +139,7 @@ def fingerprint(text: str) -> int:
 
 def read_hello(headers: Mapping[str, str]) -> Hello:
     """Parse the hello in ``headers``. Raises Refused (400) if a header is missing or is not a number."""
-    target_storage_id, target_name, token, *introduction = (
-        _number(headers, name, base=16) if name in headers else 0 for name in _OPTIONAL_HEADERS
-    )
+    target_storage_id, target_name, token = (_optional_number(headers, name) for name in _OPTIONAL_HEADERS)
     return Hello(
         cluster_id=_number(headers, CLUSTER_HEADER, base=16),
         source=_number(headers, SOURCE_HEADER, base=16),
@@ -147,7 +148,7 @@ def read_hello(headers: Mapping[str, str]) -> Hello:
         version=printable(headers.get(VERSION_HEADER, "unknown")),
         level=_number(headers, LEVEL_HEADER, base=10),
         urls=_urls(headers.get(URLS_HEADER, "")),
-        introduction=Introduction(*introduction),
+        introduction=_introduction(headers) if STORAGE_HEADER in headers else None,
         target_storage_id=target_storage_id,
         target_name=target_name,
         token=token,
@@ -181,6 +182,19 @@ def check_hello(hello: Hello, cluster_id: int, member_id: int) -> None:
         )
     if hello.source == member_id:
         raise Refused(412, f"another process also claims to be member {member_id:x}", hello.source)
+
+
+def _introduction(headers: Mapping[str, str]) -> Introduction:
+    return Introduction(
+        storage_id=_number(headers, STORAGE_HEADER, base=16),
+        started=_number(headers, STARTED_HEADER, base=16),
+        last_index=_optional_number(headers, LAST_INDEX_HEADER),  # the log of a new member is empty
+    )
+
+
+def _optional_number(headers: Mapping[str, str], name: str) -> int:
+    """Return a hexadecimal number whose header is left out if it is 0."""
+    return _number(headers, name, base=16) if name in headers else 0
 
 
 def _number(headers: Mapping[str, str], name: str, base: int) -> int:

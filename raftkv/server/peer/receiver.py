@@ -201,7 +201,7 @@ class PeerServer:
         response.force_close()
         if (previous := self._streams.get(hello.source)) is not None:
             previous.cancel()  # now: it must deliver nothing after the new stream is announced
-        receiver.stream_opened(hello.source, hello.introduction)
+        receiver.stream_opened(hello.source, hello.stream_introduction())
         await response.prepare(request)  # now the peer may send
         if close_reason := await self._serve_stream(frames, hello):
             await response.write(close_reason.encode())

@@ -257,7 +257,7 @@ class LoopbackCluster:
         core = CheckedCore(core, recovered.hard_state, restored.entries, restored.snapshot)
         node = Node(
             config,
-            Identity(member, CLUSTER_ID, recovered.boot),
+            Identity(member, CLUSTER_ID, recovered.boot, started=recovered.boot),
             core=core,
             wal=wal,
             restored=restored,

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.quick
 def test_an_empty_member_counts_as_wiped_only_if_its_storage_id_is_refused(is_wrong_storage, error):
     core = make_core(1, [bootstrap_entry([1, 2, 3], b"")], HardState(term=1, commit=1), rng=Random(1))
     rule = VotingRule(7, core, Machine())
-    gate = PeerGate(Introduction(storage_id=7), core, rule, lambda event: None, began_alone=False)
+    gate = PeerGate(Introduction(7, 1, 1), core, rule, lambda event: None, began_alone=False)
     gate.refused_by(2, Refusal("in any words", is_wrong_storage))
     gate.tick()  # one of three voters is no majority
     gate.refused_by(3, Refusal("in any words", is_wrong_storage))

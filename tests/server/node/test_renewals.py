@@ -6,7 +6,6 @@ import pytest
 
 from raftkv.errors import (
     NodeStopped,
-    NotCapable,
     NotLeader,
     PeerProtocolError,
     PeerUnavailable,
@@ -129,25 +128,13 @@ async def test_lease_that_the_leader_left_out_is_sent_alone():
 
 
 @on_virtual_time
-async def test_older_leader_gets_the_renewals_one_by_one():
-    follower = Follower()
-    tasks = await follower.batch_in_flight(7, 8)
-    await follower.respond(1, NotCapable("question 5 is not known to this version"))
-    assert follower.sent[2:] == [(2, KeepAlive(7)), (2, KeepAlive(8))]
-    await follower.respond(2, 70)
-    await follower.respond(3, 80)
-    assert await asyncio.gather(*tasks) == [70, 80]
-
-
-@pytest.mark.parametrize(("response", "ttls"), [([70, 0], [70, 0]), (NotCapable("unknown"), [None, None])])
-@on_virtual_time
-async def test_batch_of_one_stream_is_forwarded_as_it_is(response, ttls):
+async def test_batch_of_one_stream_is_forwarded_as_it_is():
     follower = Follower()
     task = asyncio.create_task(follower.rpc.call_with_retry(KeepAliveBatch([7, 8])))
     await settle()
     assert follower.sent == [(2, KeepAliveBatch([7, 8]))]
-    await follower.respond(0, response)
-    assert await task == ttls
+    await follower.respond(0, [70, None])
+    assert await task == [70, None]
 
 
 @pytest.mark.parametrize("error", [NotLeader(3), PeerUnavailable("reset")])

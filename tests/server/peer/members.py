@@ -24,12 +24,14 @@ N1 = MemberInfo(1, "n1", ("http://127.0.0.1:2380",), ("http://127.0.0.1:2379",),
 CHUNK = 1000
 UNSTARTED = MemberInfo(2, "", ("http://127.0.0.1:22380",), (), True)
 
+INTRODUCTION = Introduction(storage_id=1, started=1, last_index=0)
+
 
 class FakeHandshake:
     """Accepts any storage id unless ``recorded`` has another one, and records refusals."""
 
     def __init__(self, changed=lambda: None) -> None:
-        self.introduction = Introduction()
+        self.introduction = INTRODUCTION
         self.recorded: dict[int, int] = {}
         self.refusals: dict[int, str] = {}
         self.is_wrong_storage = False

@@ -9,9 +9,9 @@ from raftkv.raft.messages import Message
 from raftkv.server.peer.codec import encode_message
 from raftkv.server.peer.frames import frame_header
 from raftkv.server.peer.handshake import STREAM_PATH, UPGRADE, Hello
-from tests.server.peer.members import CLUSTER, TIMEOUT_SECONDS, Member, heartbeat, running
+from tests.server.peer.members import CLUSTER, INTRODUCTION, TIMEOUT_SECONDS, Member, heartbeat, running
 
-HELLO = Hello(CLUSTER, source=2, target=1)
+HELLO = Hello(CLUSTER, source=2, target=1, introduction=INTRODUCTION)
 
 TAKEN = b"HTTP/1.1 101 "
 

@@ -5,10 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from raftkv.server.peer.handshake import UPGRADE, Hello
-from tests.server.peer.members import (
-    CLUSTER,
-    TIMEOUT_SECONDS,
-)
+from tests.server.peer.members import CLUSTER, INTRODUCTION, TIMEOUT_SECONDS
 
 NOWHERE = "http://127.0.0.1:1"
 
@@ -45,9 +42,8 @@ class RawPeer:
 
 @asynccontextmanager
 async def raw_peer(member_id: int, *, reads: bool, answer: bytes | None = None) -> AsyncIterator[RawPeer]:
-    headers = "".join(
-        f"{name}: {value}\r\n" for name, value in (Hello(CLUSTER, member_id, 1).headers() | UPGRADE).items()
-    )
+    hello = Hello(CLUSTER, member_id, 1, introduction=INTRODUCTION)
+    headers = "".join(f"{name}: {value}\r\n" for name, value in (hello.headers() | UPGRADE).items())
     taking = f"HTTP/1.1 101 Switching Protocols\r\n{headers}\r\n".encode()
     peer = RawPeer(taking if answer is None else answer, reads=reads)
     server = await asyncio.start_server(peer.serve, "127.0.0.1", 0)

@@ -6,11 +6,10 @@ from raftkv.server.node.transport import Introduction
 from raftkv.server.peer.handshake import Hello, read_hello
 from raftkv.trace import PeerRefused
 from tests.server.peer.members import CLUSTER, Member, running
+from tests.server.peer.raw_client import HELLO, attacked, exchange, request
 
 
-@pytest.mark.parametrize(
-    "introduction", [Introduction(), Introduction(2**64 - 1, 10**15, 0), Introduction(1, 2, 3)]
-)
+@pytest.mark.parametrize("introduction", [None, Introduction(2**64 - 1, 10**15, 0), Introduction(1, 2, 3)])
 def test_an_introduction_survives_the_headers(introduction):
     hello = Hello(CLUSTER, 1, 2, introduction=introduction)
     assert read_hello(hello.headers()) == hello
@@ -23,6 +22,14 @@ async def test_a_stream_is_announced_with_its_introduction():
     async with running(one, two):
         await one.until(lambda: one.opened)
         assert set(one.opened) == {(2, Introduction(7, 8, 9))}
+
+
+async def test_a_stream_without_an_introduction_is_refused():
+    """The member could not tell that this peer has restarted."""
+    async with attacked() as (one, _):
+        answer = await exchange(one, request(HELLO._replace(introduction=None)))
+        assert answer.startswith(b"HTTP/1.1 400 ")
+        assert b"has not sent the header Raftkv-Storage-Id" in answer
 
 
 async def test_no_stream_is_opened_to_or_from_the_wrong_storage():

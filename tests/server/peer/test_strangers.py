@@ -27,6 +27,7 @@ from raftkv.server.peer.rpc import RPC_PATH
 from raftkv.server.peer.snapshots import SNAPSHOT_PATH
 from raftkv.server.state.auth.store import MEMBER
 from raftkv.server.state.commands import RequestId, encode_command
+from tests.server.peer.members import INTRODUCTION
 
 NOBODY = 4711
 HIGH = 1000
@@ -63,7 +64,7 @@ async def guess_hello(url: str) -> Hello:
     """Return the best hello that a non-member can build from the response to GET /members."""
     async with aiohttp.ClientSession() as session, session.get(f"{url}/members") as answer:
         cluster = int(answer.headers["X-Etcd-Cluster-Id"], 16)
-        return Hello(cluster, NOBODY, (await answer.json())[0]["id"])
+        return Hello(cluster, NOBODY, (await answer.json())[0]["id"], introduction=INTRODUCTION)
 
 
 async def answer_to(url: str, request: str, body: bytes) -> bytes:

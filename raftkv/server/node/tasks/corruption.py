@@ -114,7 +114,7 @@ class CorruptionCheck:
                 case [int(compact_revision), int(value)]:
                     return Checksum(compact_revision, value)
         except RaftKvError:
-            pass  # the peer is down or runs an older version; the next check may reach it
+            pass  # the peer is down; the next check may reach it
         return None
 
 
