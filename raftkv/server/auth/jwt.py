@@ -35,13 +35,6 @@ SIGNATURE_ONLY: Final[Any] = {
 MAX_CACHED_TOKENS: Final = 10_000
 """Verified tokens to cache, since verifying one costs as much as a put. A full cache is cleared."""
 
-MAX_CACHED_TOKEN_CHARS: Final = 2048
-"""Tokens with more characters are not cached.
-
-PyJWT up to 2.12 ignores characters that are not base64, so any user can pad a valid token to any length.
-Caching those would exhaust memory.
-"""
-
 
 class JwtOptions(NamedTuple):
     """The options of ``--auth-token jwt,...``: signing method, key files and token TTL in seconds."""
@@ -121,8 +114,7 @@ class JwtTokens:
             known = self._read(token)
             if len(self._cache) >= MAX_CACHED_TOKENS:
                 self._cache.clear()
-            if len(token) <= MAX_CACHED_TOKEN_CHARS:
-                self._cache[token] = known
+            self._cache[token] = known
         principal, expires_at = known
         if expires_at <= self._now():
             raise InvalidAuthToken

@@ -100,15 +100,14 @@ def test_invalid_claims_are_rejected(keys: Path, claims: dict[str, Any]) -> None
         provider.principal_of(jwt.encode(claims, jwt.Key.load(secret, "HS256")), 7)
 
 
-def test_long_tokens_are_accepted_but_not_cached(keys: Path) -> None:
-    """Caching 10,000 tokens of the maximum header size took 600 MB."""
+@pytest.mark.parametrize("padding", ["!" * 40_000, "=" * 40_001, " " * 40_000], ids=["!", "=", "space"])
+def test_a_padded_token_is_rejected(keys: Path, padding: str) -> None:
+    """Otherwise any user could fill the cache with long variants of one valid token."""
     provider = tokens(f"jwt,sign-method=HS256,priv-key={keys / 'secret'}")
-    secret = (keys / "secret").read_bytes()
-    for claims in (GOOD, GOOD | {"more": "x" * 40_000}):
-        assert provider.principal_of(jwt.encode(claims, jwt.Key.load(secret, "HS256")), 7) == Principal(
-            "root", 7
-        )
-    assert len(provider._cache) == 1
+    token = jwt.encode(GOOD, jwt.Key.load((keys / "secret").read_bytes(), "HS256"))
+    assert provider.principal_of(token, 7) == Principal("root", 7)
+    with pytest.raises(InvalidAuthToken):
+        provider.principal_of(token + padding, 7)
 
 
 def test_tokens_with_another_method_or_key_are_rejected(keys: Path) -> None:
