@@ -15,15 +15,8 @@ from raftkv.classroom.grading.judge import total
 from raftkv.classroom.grading.matching import RosterIndex
 from raftkv.classroom.grading.review import printable
 from raftkv.classroom.grading.roster import Decision, Student
-from raftkv.classroom.grading.roster_file import (
-    FIELDS,
-    KEYS,
-    MAX_TITLE_ROWS,
-    NOT_A_STUDENT,
-    folded,
-    read_text,
-)
-from raftkv.classroom.grading.spreadsheet import SEPARATORS, Line, read_csv
+from raftkv.classroom.grading.roster_file import FIELDS, KEYS, NOT_A_STUDENT, folded, read_text
+from raftkv.classroom.grading.spreadsheet import MAX_TITLE_ROWS, Line, best_separator, read_csv
 from raftkv.classroom.grading.submissions import listed
 from raftkv.errors import ConfigError
 
@@ -84,7 +77,11 @@ def _rows(text: str) -> list[tuple[int, dict[str, str]]]:
 
     Rows of the open cases may be among them. Those that are not filled in are left out.
     """
-    separator, header = _header(text)
+    separator = best_separator(text, lambda sample: (any(map(_is_header, sample)),))
+    lines = read_csv(text, separator)
+    header = next(filter(_is_header, lines[: MAX_TITLE_ROWS + 1]), None)  # a title may stand above it
+    if header is None:
+        raise ValueError(f"it has no header; begin it with the line {','.join(COLUMNS)}")
     columns, width = _columns(header), len(header.cells)
     if "comment" not in columns and (unknown := header.cells[columns["points"] + 1 :]) and unknown[0]:
         raise ValueError(
@@ -93,7 +90,7 @@ def _rows(text: str) -> list[tuple[int, dict[str, str]]]:
         )
     swallowed_row = re.compile(rf"\n.*[{separator}] ?(\d+|keep|[{separator}]) ?[{separator}]")
     rows = []
-    for number, cells in read_csv(text, separator):
+    for number, cells in lines:
         if number > header.number and cells != header.cells and not NOT_A_STUDENT.fullmatch(cells[0]):
             if any(map(swallowed_row.search, cells)):
                 raise ValueError(f"line {number}: a closing quote is missing, so a cell runs into later rows")
@@ -108,17 +105,8 @@ def _rows(text: str) -> list[tuple[int, dict[str, str]]]:
     return rows
 
 
-def _header(text: str) -> tuple[str, Line]:
-    """Return the separator and the header. A title may stand above it."""
-    lines = [
-        (number, line) for number, line in enumerate(text.split("\n"), 1) if line.strip(f" {SEPARATORS}")
-    ]
-    for number, line in lines[: MAX_TITLE_ROWS + 1]:
-        for separator in SEPARATORS if line.count('"') % 2 == 0 else "":
-            for row in read_csv(line, separator):
-                if _columns(row).keys() >= {"student", "exercise", "points"}:
-                    return separator, Line(number, row.cells)
-    raise ValueError(f"it has no header; begin it with the line {','.join(COLUMNS)}")
+def _is_header(line: Line) -> bool:
+    return _columns(line).keys() >= {"student", "exercise", "points"}
 
 
 def _columns(header: Line) -> dict[str, int]:

@@ -4,19 +4,15 @@ import re
 import unicodedata
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from raftkv.classroom.grading.spreadsheet import SEPARATORS, Line, read_csv
+from raftkv.classroom.grading.spreadsheet import MAX_TITLE_ROWS, SEPARATORS, Line, best_separator, read_csv
 from raftkv.errors import ConfigError
 from raftkv.text.files import decode
 
 MAX_BYTES = 10_000_000
 """A larger roster is refused."""
-
-MAX_TITLE_ROWS = 30
-"""The header is looked for below at most this many rows."""
 
 HEADERS = {
     "student": "student, students",
@@ -133,7 +129,7 @@ def read_text(path: Path) -> str:
 
 def _rows(text: str) -> list[Row]:
     """Find the header among the first rows, and return the students below it."""
-    lines = read_csv(text, _separator(text))
+    lines = read_csv(text, best_separator(text, _quality))
     lines = [line for line in lines if not NOT_A_STUDENT.fullmatch(line.cells[0])]
     candidates = [
         line for line in lines[: MAX_TITLE_ROWS + 1] if _score(line) and not _is_student(line, lines)
@@ -253,23 +249,13 @@ def _email_column(lines: Sequence[Line], taken: Collection[int]) -> int | None:
     return max(found, key=counts.__getitem__, default=None)
 
 
-def _separator(text: str) -> str:
-    """Return the separator that gives the best header, else most e-mail addresses, else most split rows."""
-    sample = text.lstrip().split("\n", 2 * MAX_TITLE_ROWS)[: 2 * MAX_TITLE_ROWS]
-
-    def quality(separator: str) -> tuple[int, int, int, int]:
-        """Rate how well a separator splits the sample. The most important measure comes first."""
-        lines: list[Line] = []
-        for one in sample:
-            with suppress(ValueError):  # part of a cell with several lines
-                lines += read_csv(one, separator)
-        header_score = max(map(_score, lines), default=0)
-        rows_with_address = sum(_has_one_address(line) for line in lines)
-        split_rows = [line for line in lines if len(line.cells) > 1]
-        cleanly_split = [line for line in split_rows if set(line.cells[0]).isdisjoint(SEPARATORS)]
-        return header_score, rows_with_address, len(cleanly_split), len(split_rows)
-
-    return max(SEPARATORS, key=quality)
+def _quality(lines: Sequence[Line]) -> tuple[int, int, int, int]:
+    """Rate a separator's rows: by the best header, else most e-mail addresses, else most split rows."""
+    header_score = max(map(_score, lines), default=0)
+    rows_with_address = sum(_has_one_address(line) for line in lines)
+    split_rows = [line for line in lines if len(line.cells) > 1]
+    cleanly_split = [line for line in split_rows if set(line.cells[0]).isdisjoint(SEPARATORS)]
+    return header_score, rows_with_address, len(cleanly_split), len(split_rows)
 
 
 def _has_one_address(line: Line) -> bool:

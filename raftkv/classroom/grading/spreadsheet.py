@@ -2,12 +2,16 @@
 
 import csv
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from io import StringIO
 from typing import NamedTuple
 
 SEPARATORS = ",;\t|:"
 """In the order of preference. Moodle's grade export offers the colon."""
+
+MAX_TITLE_ROWS = 30
+"""The header is looked for below at most this many rows."""
 
 CELL_START = r"(^|[;\t\n\r])"
 """A spreadsheet that expects another separator than the comma also starts a cell inside of ours."""
@@ -37,6 +41,20 @@ def read_csv(text: str, separator: str) -> list[Line]:
     if (last := lines.pop()).cells != ["end"]:
         raise ValueError(f"line {last.number}: a closing quote is missing")
     return [line for line in lines if any(line.cells)]
+
+
+def best_separator(text: str, quality: Callable[[Sequence[Line]], tuple[int, ...]]) -> str:
+    """Return the separator that splits the first lines of a text into the rows of the highest ``quality``."""
+    sample = text.lstrip().split("\n", 2 * MAX_TITLE_ROWS)[: 2 * MAX_TITLE_ROWS]
+
+    def rows(separator: str) -> list[Line]:
+        lines: list[Line] = []
+        for one in sample:
+            with suppress(ValueError):  # part of a cell with several lines
+                lines += read_csv(one, separator)
+        return lines
+
+    return max(SEPARATORS, key=lambda separator: quality(rows(separator)))
 
 
 def write_csv(rows: Iterable[Iterable[object]]) -> str:
