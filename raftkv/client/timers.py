@@ -177,7 +177,7 @@ class SuspendDetector:
     async def timeout_at(self, deadline: float) -> AsyncIterator[None]:
         """Raise TimeoutError at ``deadline``, a time of ``clock.now``, or earlier if a clock jumps ahead."""
         if not self._timeouts:
-            self._check(_offsets())
+            self._check_later(_offsets())
         async with Timeout(deadline - clock.now()) as timeout:
             self._timeouts.add(timeout)
             try:
@@ -187,12 +187,17 @@ class SuspendDetector:
                 if not self._timeouts and self._timer is not None:
                     self._timer.cancel()
 
+    def _check_later(self, offsets: tuple[float, float]) -> None:
+        self._timer = Timer(SUSPEND_CHECK_SECONDS, lambda: self._check(offsets))
+
     def _check(self, before: tuple[float, float]) -> None:
+        """Expire all timeouts if there was a suspend since the last check, whose offsets were ``before``."""
         offsets = _offsets()
-        if any(new - old > SUSPEND_CHECK_SECONDS for new, old in zip(offsets, before, strict=True)):
+        suspended_seconds = max(new - old for new, old in zip(offsets, before, strict=True))
+        if suspended_seconds > SUSPEND_CHECK_SECONDS:
             for timeout in self._timeouts:
                 timeout.expire()
-        self._timer = Timer(SUSPEND_CHECK_SECONDS, lambda: self._check(offsets))
+        self._check_later(offsets)
 
 
 def _offsets() -> tuple[float, float]:

@@ -1,4 +1,9 @@
-"""Reading a certificate's common name, host names and expiry time, and revocation lists (RFC 5280)."""
+"""Reading a certificate's common name, host names and expiry time, and revocation lists (RFC 5280).
+
+The ``ssl`` module gives none of a revocation list's content, and a certificate's only after a handshake.
+``cryptography`` would, but it is an optional extra, and a member must serve TLS without it. So the few fields
+that are needed are read from the DER here. No signature is checked here: that is left to OpenSSL.
+"""
 
 import re
 from base64 import b64decode, encodebytes
@@ -51,10 +56,7 @@ def _same_address(one: str, other: str) -> bool:
 
 
 def not_after(pem: str) -> datetime:
-    """Return the expiry time of the first certificate in ``pem``. Raises ValueError or IndexError.
-
-    The ``ssl`` module exposes this only for the peer's certificate, so the DER is read here (RFC 5280 §4.1).
-    """
+    """Return when the first certificate in ``pem`` expires (RFC 5280 §4.1). Raises ValueError or IndexError."""
     found = _PEM.search(pem)
     if found is None:
         raise ValueError("no PEM certificate found")

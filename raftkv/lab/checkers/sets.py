@@ -212,24 +212,27 @@ def _incomparable(found: _Set) -> Iterator[Anomaly]:
 
 
 def _out_of_order(found: _Set) -> Iterator[Anomaly]:
-    """Yield an anomaly if a read saw an add, but missed another that had completed before that add's call.
-
-    Of any two reads, one contains the other here. Going from the smallest read to the largest therefore gives
-    the order in which the elements appeared, and that order must respect real time.
-    """
-    seen: set[Hashable] = set()
-    numbers = {element: number for number, element in enumerate(found.adds)}
-    latest: Operation | None = None  # of the adds that smaller reads saw, the one called last
-    acknowledged = frozenset(element for element, add in found.adds.items() if add.outcome is Outcome.OK)
-    # An imaginary read at the end makes the adds that no read saw appear last.
-    final_read = _Read(Operation(process=0, call=0, returned=None, input=("read",)), acknowledged)
-    for read in [*sorted(found.reads, key=lambda read: len(read.elements)), final_read]:
-        added = [found.adds[element] for element in sorted(read.elements - seen, key=numbers.__getitem__)]
-        for add in added:
+    """Yield an anomaly if a read saw an add, but missed another that had completed before that add's call."""
+    latest: Operation | None = None  # of the adds that have appeared so far, the one called last
+    for adds in _in_order_of_appearance(found):
+        for add in adds:
             if latest is not None and returned(add) < latest.call:
                 text = f"a read saw {_describe(latest)}, but missed {_describe(add)}, which came first"
                 yield Anomaly("out-of-order", text, (add, latest))
                 return
-        candidates = added if latest is None else [*added, latest]
+        candidates = adds if latest is None else [*adds, latest]
         latest = max(candidates, key=lambda add: add.call, default=None)
-        seen |= read.elements
+
+
+def _in_order_of_appearance(found: _Set) -> Iterator[list[Operation]]:
+    """Yield the adds in groups that appeared together. The acknowledged ones that no read saw come last.
+
+    Of any two reads, one contains the other here. So each read, from the smallest to the largest, gives the
+    next group.
+    """
+    numbers = {element: number for number, element in enumerate(found.adds)}
+    acknowledged = frozenset(element for element, add in found.adds.items() if add.outcome is Outcome.OK)
+    seen: set[Hashable] = set()
+    for elements in [*sorted((read.elements for read in found.reads), key=len), acknowledged]:
+        yield [found.adds[element] for element in sorted(elements - seen, key=numbers.__getitem__)]
+        seen |= elements

@@ -226,11 +226,22 @@ def moving_aside(directory: Path, beside: Path) -> ShellLine:
 
 def commands(steps: Iterable[str]) -> str:
     """Return steps to paste, as the text after a colon. Together they ask for a password at most once."""
-    steps = list(steps)
-    hints = iter(command_hints(*(step for step in steps if not isinstance(step, ShellLine))))
-    lines = [step if isinstance(step, ShellLine) else next(hints) for step in steps]
-    user = os.environ.get("RAFTKV_USER", "")
-    logins = [line for line in lines if "--user" in line.split() or (user and ":" not in user)]
-    if len(logins) > 1 and "RAFTKV_PASSWORD" not in os.environ:
+    lines = _as_typed(list(steps))
+    if sum(map(_asks_for_password, lines)) > 1:
         return listed([_ASK_FOR_PASSWORD, *lines, _FORGET_PASSWORD])
     return listed(lines)
+
+
+def _as_typed(steps: Sequence[str]) -> list[str]:
+    """Return the steps as shell lines. The subcommands get their options together, since these must agree."""
+    subcommands = [step for step in steps if not isinstance(step, ShellLine)]
+    hints = iter(command_hints(*subcommands))
+    return [step if isinstance(step, ShellLine) else next(hints) for step in steps]
+
+
+def _asks_for_password(line: str) -> bool:
+    """Return whether a command names a user, and the environment has no password for it."""
+    if "RAFTKV_PASSWORD" in os.environ:
+        return False
+    user = os.environ.get("RAFTKV_USER", "")  # NAME or NAME:PASSWORD
+    return "--user" in line.split() or (user != "" and ":" not in user)

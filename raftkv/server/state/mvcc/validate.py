@@ -156,6 +156,7 @@ def _check_level(request: TxnRequest, max_txn_ops: int, levels: int, summary: Tx
 
 
 def _check_branch(branch: list[RequestOp], max_txn_ops: int, levels: int, summary: TxnSummary) -> _Changes:
+    """Check the operations of one branch, and note them in ``summary``. Return what the branch changes."""
     puts: list[bytes] = []
     deletes: list[Bounds] = []
     nested: list[_Changes] = []
@@ -180,12 +181,25 @@ def _check_branch(branch: list[RequestOp], max_txn_ops: int, levels: int, summar
             nested.append(_check_level(op.request_txn, max_txn_ops, levels, summary))
         else:
             raise errors.KeyNotFound
-    if len(branch) > 1:
-        summary.has_duplicate |= len(set(puts)) < len(puts) or _overlap([([], deletes), *nested, (puts, [])])
+    if len(branch) > 1 and _has_duplicate(puts, deletes, nested):
+        summary.has_duplicate = True
     for nested_puts, nested_deletes in nested:
         puts += nested_puts
         deletes += nested_deletes
     return puts, deletes
+
+
+def _has_duplicate(puts: list[bytes], deletes: list[Bounds], nested: list[_Changes]) -> bool:
+    """Return whether a branch puts a key twice, or puts one that it deletes.
+
+    As in etcd, the branch's own deletes count first, then its nested txns, and its own puts last. So a nested
+    txn may delete a key that an earlier nested txn puts.
+    """
+    if len(set(puts)) < len(puts):
+        return True
+    own_deletes: _Changes = ([], deletes)
+    own_puts: _Changes = (puts, [])
+    return _overlap([own_deletes, *nested, own_puts])
 
 
 def _overlap(parts: list[_Changes]) -> bool:
