@@ -243,8 +243,10 @@ async def test_strict_reconfig_check_can_be_disabled() -> None:
     node.add(info(6))
     cluster = service(node)
     await cluster.member_promote(MemberPromoteRequest(5))
-    await cluster.member_add(MemberAddRequest([URL]))
-    await cluster.member_remove(MemberRemoveRequest(MEMBER))
+    added = await cluster.member_add(MemberAddRequest([URL]))
+    removed = await cluster.member_remove(MemberRemoveRequest(MEMBER))
+    voters = {member.ID for member in removed.members if not member.isLearner}
+    assert voters == {5, 6, added.member.ID}
 
 
 # ---------------------------------------------------------------- errors from the node

@@ -166,14 +166,14 @@ def test_publishing_for_an_unknown_member_is_ignored() -> None:
     "request_", [PutRequest(), TxnRequest(success=[RequestOp()]), TxnRequest(success=[put(b"k"), put(b"k")])]
 )
 def test_an_invalid_request_is_not_a_command(request_: CommandRequest) -> None:
-    """The second one used to crash every member that applied it, at every restart."""
+    """Applying the second one would crash every member, at every restart."""
     assert not is_command(encode_command(ID, request_))
     assert is_command(encode_command(ID, TxnRequest(success=[put(b"k")])))
 
 
 @pytest.mark.parametrize("levels", [64, 335, 400])
 def test_a_txn_too_deep_to_decode_is_not_a_command(levels: int) -> None:
-    """A txn with 335 levels, which msgpack still accepts, used to crash the leader that received it."""
+    """Msgpack accepts a txn with 335 levels, but decoding it would crash the leader."""
     head = msgpack.packb([1, 1, 2, 3, int(CommandKind.TXN), "", 0, []])[:-1]
     level = b"\x92\x90\x91\x94\xc0\xc0\xc0"  # no compares, and one operation, whose fourth field is a txn
     assert is_command(head + level + b"\x90")

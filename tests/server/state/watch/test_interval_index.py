@@ -46,7 +46,7 @@ def test_a_removed_range_can_be_added_again() -> None:
 
 
 def test_ranges_with_the_same_start_are_not_searched_linearly() -> None:
-    """Closing a stream with 10,000 such ranges used to block the event loop for half a second."""
+    """With a linear search, closing a stream of 10,000 such ranges blocks the loop for half a second."""
     compared = 0
 
     class Counted(bytes):
