@@ -1,6 +1,7 @@
-"""A three-member cluster of each release is upgraded member by member while clients write.
+"""A three-member cluster of the last release is upgraded member by member while clients write.
 
-The released code comes from the repository's history, so these tests need a full clone.
+The released code comes from the repository's history, so these tests need a full clone. A cluster of an older
+release is stopped for its upgrade, so ``tests/release/test_files.py`` covers it.
 """
 
 import subprocess
@@ -9,8 +10,6 @@ import threading
 from contextlib import ExitStack, contextmanager
 from http.client import HTTPException
 from itertools import count
-from pathlib import Path
-from typing import NamedTuple
 
 import pytest
 
@@ -31,58 +30,27 @@ TAIL_ENTRIES = 50
 
 CURRENT = (sys.executable, "-m", "tests.e2e.member", str(1 << 20), str(TAIL_ENTRIES), "serve")
 RELEASED_MAIN = f"""
-import importlib, sys, raftkv.cli.main
-importlib.import_module(sys.argv.pop(1)).TAIL_ENTRIES = {TAIL_ENTRIES}
+import raftkv.cli.main, raftkv.server.node.snapshots.retention as retention
+retention.TAIL_ENTRIES = {TAIL_ENTRIES}
 raise SystemExit(raftkv.cli.main.main())
 """
+RELEASED = (sys.executable, "-c", RELEASED_MAIN)
 
+RELEASED_LEVEL = 5
+"""The highest feature level of the last release."""
 
-class Release(NamedTuple):
-    """A release: its feature level, its module with ``TAIL_ENTRIES``, and its words for a higher level."""
-
-    level: int
-    module: str
-    too_new: str
-    has_wal_dir: bool = False
-    code: Path = Path()
-
-    @property
-    def command(self):
-        return sys.executable, "-c", RELEASED_MAIN, self.module
-
-
-KNOWN = {
-    "0.1.0": Release(3, "raftkv.node.log_tail", "known here"),
-    "0.2.0": Release(4, "raftkv.server.node.snapshots.retention", "needs a later version"),
-    "0.3.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
-    "0.4.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
-    "0.5.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
-    "0.6.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
-    "0.7.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
-    "0.8.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
-    "0.9.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
-    "0.9.1": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
-    "0.9.2": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
-    "0.9.3": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
-    "0.9.4": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
-    "0.9.5": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
-    "0.9.6": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
-    "0.9.7": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
-    "0.9.8": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
-    "0.10.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
-    "0.11.0": Release(5, "raftkv.server.node.snapshots.retention", "", has_wal_dir=True),
-}
 *_, LATEST = RELEASES
 
 
-@pytest.fixture(scope="module", params=RELEASES)
-def release(request, tmp_path_factory):
+@pytest.fixture(scope="module")
+def release(tmp_path_factory):
+    """The directory with the last release's code."""
     directory = tmp_path_factory.mktemp("released")
     try:
-        check_out_release(request.param, directory)
+        check_out_release(LATEST, directory)
     except subprocess.CalledProcessError as error:  # ALLOWED_SKIP in tests/conftest.py
-        pytest.skip(f"git does not have commit {RELEASES[request.param]}: {error.stderr.decode().strip()}")
-    return KNOWN[request.param]._replace(code=directory)
+        pytest.skip(f"git does not have commit {RELEASES[LATEST]}: {error.stderr.decode().strip()}")
+    return directory
 
 
 class MixedCluster:
@@ -97,14 +65,9 @@ class MixedCluster:
 
     def start(self, member):
         started = count_events(member, "Started")
-        program, code = (
-            (CURRENT, None)
-            if member in self._upgraded
-            else ((*self._release.command, "serve"), self._release.code)
-        )
-        flags = {"log_format": "json", "election_timeout": "1000"}
-        if self._release.has_wal_dir:
-            flags["wal_dir"] = str(member.folder.with_suffix(".wal"))
+        program, code = (CURRENT, None) if member in self._upgraded else ((*RELEASED, "serve"), self._release)
+        wal_dir = str(member.folder.with_suffix(".wal"))
+        flags = {"log_format": "json", "election_timeout": "1000", "wal_dir": wal_dir}
         process = running(program, member, self.members, code=code, **flags)
         process = self._processes[member] = self._stack.enter_context(process)
         wait_until(
@@ -220,11 +183,6 @@ def needing_a_snapshot(cluster, load, member):
     assert count_events(member, "SnapshotInstalled") > installed
 
 
-@pytest.mark.parametrize(
-    "release",
-    [pytest.param(one, marks=[] if one == LATEST else pytest.mark.long) for one in RELEASES],
-    indirect=True,
-)
 def test_a_rolling_upgrade_under_load_loses_no_acknowledged_write(tmp_path, release):
     with ExitStack() as stack:
         cluster = MixedCluster(tmp_path, release, stack)
@@ -233,7 +191,7 @@ def test_a_rolling_upgrade_under_load_loses_no_acknowledged_write(tmp_path, rele
         for member in members:
             cluster.start(member)
         wait_healthy(*members)
-        assert wait_until(lambda: cluster.levels() == {release.level}, SECONDS)
+        assert wait_until(lambda: cluster.levels() == {RELEASED_LEVEL}, SECONDS)
         assert post(n1, "/v3/lease/grant", {"ID": 7, "TTL": 3600}).status == 200
         assert post(n1, "/v3/kv/put", {"key": text(b"leased"), "value": "eA==", "lease": 7}).status == 200
         load = Load(members)
@@ -250,7 +208,7 @@ def test_a_rolling_upgrade_under_load_loses_no_acknowledged_write(tmp_path, rele
                 cluster.start(n3)
             cluster.make_leader(n3)
             load.wait_for(members)
-            assert cluster.levels() == {release.level}
+            assert cluster.levels() == {RELEASED_LEVEL}
             cluster.stop(n3)
             cluster.upgrade(n3)
             assert wait_until(lambda: cluster.levels() == {SUPPORTED_LEVEL}, SECONDS)
@@ -268,31 +226,27 @@ def test_a_rolling_upgrade_under_load_loses_no_acknowledged_write(tmp_path, rele
             assert '"failed": true' not in log_of(member)
 
 
-def test_a_backup_that_a_release_saves_of_a_current_member_opens(tmp_path, release):
+def test_a_backup_that_the_last_release_saves_of_a_current_member_opens(tmp_path, release):
     member, backup = Place.free(tmp_path), tmp_path / "backup"
     with running(RAFTKV, member, [member]):
         wait_healthy(member)
         assert put(member, b"key", b"value").status == 200
-        command = [*release.command, "snapshot", "save", backup, "--endpoints", member.client_url]
-        released = environment(PYTHONPATH=str(release.code))
-        subprocess.run(command, env=released, cwd=release.code, check=True, timeout=START_SECONDS)
+        command = [*RELEASED, "snapshot", "save", backup, "--endpoints", member.client_url]
+        released = environment(PYTHONPATH=str(release))
+        subprocess.run(command, env=released, cwd=release, check=True, timeout=START_SECONDS)
     assert load_backup(backup).store.live_keys == 1
 
 
-def test_a_downgrade_works_or_is_refused_without_loss(tmp_path, release):
+def test_a_downgrade_to_the_last_release_loses_nothing(tmp_path, release):
     member = Place.free(tmp_path)
     with running(RAFTKV, member, [member]):
         wait_healthy(member)
         assert wait_until(lambda: level_of(member) == SUPPORTED_LEVEL, SECONDS)
         assert put(member, b"key", b"value").status == 200
         written = keys_of(member)
-    with running((*release.command, "serve"), member, [member], code=release.code) as process:
-        if release.level == SUPPORTED_LEVEL:
-            wait_healthy(member)
-            assert keys_of(member) == written
-        else:
-            assert process.wait(SECONDS) == 1
-            assert release.too_new in log_of(member).splitlines()[-1]
+    with running((*RELEASED, "serve"), member, [member], code=release):
+        wait_healthy(member)
+        assert keys_of(member) == written
     with running(RAFTKV, member, [member]):
         wait_healthy(member)
         assert keys_of(member) == written

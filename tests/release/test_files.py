@@ -6,8 +6,9 @@ from base64 import b64decode
 
 import pytest
 
+from raftkv.server.state.cluster_version import SUPPORTED_LEVEL
 from tests.release import FIXTURES, RELEASES, files
-from tests.release.harness import b64, losses, serving
+from tests.release.harness import b64, losses, poll, serving
 
 pytestmark = pytest.mark.e2e
 
@@ -113,6 +114,27 @@ def test_released_data_survives_writes_and_a_snapshot_of_this_version(name, tmp_
     assert store["events"].pop()["kv"]["key"] == b64("upgraded")
     for part in ("keys", "events", "leases", "auth", "users", "roles"):
         assert list(losses(released[part], store[part], part)) == []
+
+
+@pytest.mark.parametrize("name", fixtures("local-cluster"))
+def test_a_stopped_cluster_reaches_this_level_takes_writes_and_starts_again(name, tmp_path):
+    extract(name, tmp_path)
+    with files.local_cluster(tmp_path) as members:
+        for number, api in enumerate(members):
+            api.log_in("root", files.PASSWORDS["root"])
+            api.post("kv/put", key=b64(f"upgraded/{number}"), value=b64("yes"))
+        assert poll(lambda: {level_of(api) for api in members} == {SUPPORTED_LEVEL})
+        written = files.read_store(members[0])
+    with files.local_cluster(tmp_path) as members:
+        for api in members:
+            store = files.read_store(api)
+            assert (store["keys"], store["events"]) == (written["keys"], written["events"])
+    keys = {b64decode(kv["key"]) for kv in written["keys"][-1]}
+    assert keys >= {b"upgraded/0", b"upgraded/1", b"upgraded/2", b"early/leased"}
+
+
+def level_of(api):
+    return api.get("/raftkv/v1/counters")["cluster_level"]
 
 
 @pytest.mark.smoke
