@@ -1,8 +1,8 @@
 """Reading a certificate's common name, host names and expiry time, and revocation lists (RFC 5280).
 
-The ``ssl`` module gives none of a revocation list's content, and a certificate's only after a handshake.
-``cryptography`` would, but it is an optional extra, and a member must serve TLS without it. So the few fields
-that are needed are read from the DER here. No signature is checked here: that is left to OpenSSL.
+The ``ssl`` module cannot read a revocation list's entries, or a member's own certificate. ``cryptography``
+can, but it is an optional extra, and a member must serve TLS without it. So the few fields that are needed
+are read from the DER here.
 """
 
 import re
@@ -56,7 +56,10 @@ def _same_address(one: str, other: str) -> bool:
 
 
 def not_after(pem: str) -> datetime:
-    """Return when the first certificate in ``pem`` expires (RFC 5280 §4.1). Raises ValueError or IndexError."""
+    """Return when the first certificate in ``pem`` expires (RFC 5280 §4.1).
+
+    Raises ValueError or IndexError.
+    """
     found = _PEM.search(pem)
     if found is None:
         raise ValueError("no PEM certificate found")
