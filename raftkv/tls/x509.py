@@ -1,4 +1,9 @@
-"""Reading a certificate's common name, host names and expiry time, and revocation lists (RFC 5280)."""
+"""Reading a certificate's common name, host names and expiry time, and revocation lists (RFC 5280).
+
+The ``ssl`` module cannot read a revocation list's entries, or a member's own certificate. ``cryptography``
+can, but it is an optional extra, and a member must serve TLS without it. So the few fields that are needed
+are read from the DER here.
+"""
 
 import re
 from base64 import b64decode, encodebytes
@@ -51,9 +56,9 @@ def _same_address(one: str, other: str) -> bool:
 
 
 def not_after(pem: str) -> datetime:
-    """Return the expiry time of the first certificate in ``pem``. Raises ValueError or IndexError.
+    """Return when the first certificate in ``pem`` expires (RFC 5280 §4.1).
 
-    The ``ssl`` module exposes this only for the peer's certificate, so the DER is read here (RFC 5280 §4.1).
+    Raises ValueError or IndexError.
     """
     found = _PEM.search(pem)
     if found is None:
