@@ -23,7 +23,7 @@ ALLOWED_SKIP = "git does not have commit"
 """The only reason to skip a test in CI: the upgrade tests run the release, which a shallow clone lacks."""
 
 PROCESSES = (
-    *("lab/chaos", "e2e", "page", "lab/cluster", "lab/faults", "testing"),
+    *("lab/chaos", "e2e", "page", "lab/cluster", "lab/faults", "testing", "lab/proxy"),
     *("tools/openapi", "tools/test_killing.py", "tools/test_full_disk.py"),
 )
 """Suites whose tests run clusters of real processes. At most every second worker runs these.

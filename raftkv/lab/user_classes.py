@@ -6,14 +6,11 @@ import sys
 import traceback
 from pathlib import Path
 from types import ModuleType
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import raftkv
 from raftkv.errors import ConfigError
 from raftkv.text.files import decode
-
-if TYPE_CHECKING:
-    from raftkv.lab.checkers.linearizability.custom import CustomModel
 
 LIBRARIES = tuple(f"{Path(module.__file__ or '').parent}{os.sep}" for module in (raftkv, traceback))
 """The directories of raftkv and of the standard library. Their frames are left out of error messages."""
@@ -48,13 +45,6 @@ def load_instance(flag: str, name: str) -> Any:
         return found()
     except Exception as error:
         raise ConfigError(f"{flag} {name}: {in_words(error)}") from error
-
-
-def model_named(name: str) -> CustomModel:
-    """Load the checker model that ``--model`` names. Raises ConfigError."""
-    from raftkv.lab.checkers.linearizability.custom import CustomModel  # slow, and a member does not need it
-
-    return CustomModel(load_instance("--model", name), f"--model {name}", in_words)
 
 
 def absolute(name: str) -> str:

@@ -5,9 +5,9 @@ import threading
 from collections.abc import Callable, Collection, Sequence
 from random import Random
 
-from raftkv.lab.chaos.proxy.network import CLIENTS, UNKNOWN, LinkHold, Network
 from raftkv.lab.cluster import MemberPlace, free_ports
 from raftkv.lab.cluster.layout import HOST
+from raftkv.lab.proxy.network import CLIENTS, UNKNOWN, LinkHold, Network
 lazy from raftkv.client.blocking import DualClient
 
 

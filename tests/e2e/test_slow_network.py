@@ -11,10 +11,10 @@ from urllib.parse import urlsplit
 import pytest
 
 from raftkv.client import BlockingClient
-from raftkv.lab.chaos.proxy.link import Impairment, Link
-from raftkv.lab.chaos.proxy.proxy import Proxy
 from raftkv.lab.cluster import free_ports
 from raftkv.lab.cluster.processes import wait_until
+from raftkv.lab.proxy.link import Impairment, Link
+from raftkv.lab.proxy.proxy import Proxy
 from tests.cli.command import SECONDS
 from tests.e2e.cluster import FAST_HEALTH
 from tests.e2e.members import Place, get, post, running, text, wait_healthy

@@ -13,11 +13,11 @@ from raftkv.classroom.project.situations.persistence import SITUATIONS as PERSIS
 from raftkv.classroom.project.situations.voter import SITUATIONS as VOTER_SITUATIONS
 from raftkv.classroom.project.trial import Trial
 from raftkv.lab.chaos.errors import ChaosViolation
-from raftkv.lab.chaos.proxy.link import Impairment
 from raftkv.lab.chaos.systems.maelstrom.network import Copies
 from raftkv.lab.chaos.systems.maelstrom.protocol import KEY_DOES_NOT_EXIST, PRECONDITION_FAILED, Body
 from raftkv.lab.chaos.systems.maelstrom.raft.observer import Moment
 from raftkv.lab.checkers.history import Outcome
+from raftkv.lab.proxy.link import Impairment
 
 SAFETY = "safety"
 """Name of the check for wrong answers that linearizability alone does not reveal."""

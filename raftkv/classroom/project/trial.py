@@ -13,7 +13,6 @@ from raftkv.errors import RaftKvError
 from raftkv.lab.chaos.fault_log import FaultLog
 from raftkv.lab.chaos.interface import BETWEEN_SIDES, Effect, Undo
 from raftkv.lab.chaos.nemesis.message_sequence import deliver_again
-from raftkv.lab.chaos.proxy.link import Impairment, LinkId
 from raftkv.lab.chaos.report.story import UNRELIABLE
 from raftkv.lab.chaos.systems.maelstrom.clients import PAUSE_SECONDS, NodeClients
 from raftkv.lab.chaos.systems.maelstrom.history import NodeCall
@@ -22,6 +21,7 @@ from raftkv.lab.chaos.systems.maelstrom.protocol import Body, Message
 from raftkv.lab.chaos.systems.maelstrom.raft.observer import Moment, Observer
 from raftkv.lab.checkers.history import Outcome
 from raftkv.lab.checkers.verdict import Validity
+from raftkv.lab.proxy.link import Impairment, LinkId
 
 FIRST_KEY, FIRST_WORKER = 1000, 100
 """Scripted requests use keys and workers from these numbers up, apart from the random requests."""

@@ -26,8 +26,8 @@ DECODER_LIBRARIES = ("beautifulsoup4", "soupsieve", "typing_extensions")
 """The libraries of ``raftkv.text.files.decode``. The page fetches them only for an upload."""
 
 NOT_IN_THE_BROWSER = (
-    *("cli/", "classroom/site/page/", "classroom/site/chapters/", "lab/chaos/", "testing/"),
-    *("classroom/outlines.py", "lab/outputs.py", "platform/generated.py"),
+    *("cli/", "classroom/site/page/", "classroom/site/chapters/", "lab/chaos/", "lab/proxy/"),
+    *("testing/", "classroom/outlines.py", "lab/outputs.py", "platform/generated.py"),
     *("client/live_copy.py", "client/copy_position.py", "client/prefix_state.py"),
     *(f"classroom/site/{name}.py" for name in ("builder", "bytecode", "packages", "runtime")),
     *(f"viewer/{name}" for name in (*viewer.LIVE_SCRIPTS, "live.css", "live.html")),

@@ -10,7 +10,7 @@ from time import perf_counter
 from typing import Any, NamedTuple, Protocol
 
 from raftkv.lab.chaos.errors import NotApplicable
-from raftkv.lab.chaos.proxy.link import Impairment, LinkId
+from raftkv.lab.proxy.link import Impairment, LinkId
 
 RUNNING = "running"
 """The role of a node that is up, in a system that does not reveal its roles."""

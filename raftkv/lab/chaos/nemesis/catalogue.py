@@ -14,7 +14,7 @@ from raftkv.lab.chaos.nemesis.links import Degraded, FlappingLinks
 from raftkv.lab.chaos.nemesis.partitions import Partition
 from raftkv.lab.chaos.nemesis.processes import Kill, Pause, RollingRestart
 from raftkv.lab.chaos.nemesis.torn import TornKill
-from raftkv.lab.chaos.proxy.link import Impairment
+from raftkv.lab.proxy.link import Impairment
 
 
 class Lane(StrEnum):

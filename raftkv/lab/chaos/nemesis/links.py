@@ -6,9 +6,9 @@ from collections.abc import Callable, Sequence
 from random import Random
 
 from raftkv.lab.chaos.interface import Begun, Capability, Effect, System, cancel_and_wait
-from raftkv.lab.chaos.proxy.link import Impairment, LinkId
-from raftkv.lab.chaos.proxy.network import CLIENTS
 from raftkv.lab.partitions import between
+from raftkv.lab.proxy.link import Impairment, LinkId
+from raftkv.lab.proxy.network import CLIENTS
 
 Choose = Callable[[Random, Sequence[str]], tuple[tuple[str, ...], tuple[LinkId, ...]]]
 """Chooses a fault's target nodes and the directions that it affects."""

@@ -8,7 +8,7 @@ from raftkv.lab import partitions
 from raftkv.lab.chaos.errors import NotApplicable
 from raftkv.lab.chaos.interface import BETWEEN_SIDES, Begun, Effect, System
 from raftkv.lab.chaos.nemesis.links import Blocked
-from raftkv.lab.chaos.proxy.link import LinkId
+from raftkv.lab.proxy.link import LinkId
 
 
 class Cut(NamedTuple):

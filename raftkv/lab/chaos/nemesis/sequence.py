@@ -30,8 +30,8 @@ from raftkv.lab.chaos.nemesis.catalogue import ELECTION_SECONDS
 from raftkv.lab.chaos.nemesis.links import RESET_SHARE
 from raftkv.lab.chaos.nemesis.processes import Kill
 from raftkv.lab.chaos.nemesis.steps import Purpose, Step
-from raftkv.lab.chaos.proxy.link import LinkId
 from raftkv.lab.chaos.record import LeaderChange, StepRecord
+from raftkv.lab.proxy.link import LinkId
 
 POLL_SECONDS, STATUS_POLL_SECONDS = 0.005, 0.05
 

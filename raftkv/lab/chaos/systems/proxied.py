@@ -13,10 +13,10 @@ from random import Random
 from raftkv.lab.chaos.errors import ChaosError, ChaosViolation, as_chaos_error
 from raftkv.lab.chaos.interface import Capability, Effect, NodeState, System, Undo
 from raftkv.lab.chaos.log_excerpt import log_excerpt
-from raftkv.lab.chaos.proxy.link import Impairment, LinkId
-from raftkv.lab.chaos.proxy.network import CLIENTS, UNKNOWN, LinkHold, Network, since
 from raftkv.lab.cluster.launcher import LAST_LINES, tail
 from raftkv.lab.cluster.watchdog import Watchdog
+from raftkv.lab.proxy.link import Impairment, LinkId
+from raftkv.lab.proxy.network import CLIENTS, UNKNOWN, LinkHold, Network, since
 from raftkv.platform import require_unix
 from raftkv.platform.processes import Process, ProcessTree, port_holders
 

@@ -6,6 +6,7 @@ from typing import Any, Final
 from raftkv.errors import ConfigError
 from raftkv.lab.checkers.history import Operation, Outcome
 from raftkv.lab.checkers.values import show
+lazy from raftkv.lab.user_classes import in_words, load_instance
 
 CUSTOM = "custom"
 """The name of any user's model in files and reports."""
@@ -92,6 +93,11 @@ class CustomModel:
     def sets(self, operation: Operation, observation: Operation) -> bool:
         """Rule nothing out."""
         return True
+
+
+def model_named(name: str) -> CustomModel:
+    """Load the model that ``--model`` names. Raises ConfigError."""
+    return CustomModel(load_instance("--model", name), f"--model {name}", in_words)
 
 
 def _thawed(value: Any) -> Any:

@@ -9,12 +9,12 @@ import pytest
 from raftkv.cli.main import main
 from raftkv.lab.chaos.nemesis.catalogue import kinds_for
 from raftkv.lab.chaos.options import RunOptions
-from raftkv.lab.chaos.proxy.network import CLIENTS
 from raftkv.lab.chaos.record import Record
 from raftkv.lab.chaos.systems.user_class.adapter import Adapter
 from raftkv.lab.chaos.systems.user_class.build import build
 from raftkv.lab.chaos.systems.user_class.cluster import CustomCluster
 from raftkv.lab.cluster.processes import command_line
+from raftkv.lab.proxy.network import CLIENTS
 from tests.lab.chaos.counted import end_runs_on_a_count
 from tests.lab.chaos.systems.runs import EXAMPLES, raftkv, recorded, run
 from tests.programs import require
@@ -206,7 +206,7 @@ class Connecting(Initiated):
 
 
 async def test_proxies_accept_in_setup_cluster_before_they_would_try_their_node_again(tmp_path, monkeypatch):
-    monkeypatch.setattr("raftkv.lab.chaos.proxy.proxy.RECONNECT_SECONDS", 3600)
+    monkeypatch.setattr("raftkv.lab.proxy.proxy.RECONNECT_SECONDS", 3600)
     (tmp_path / "hooks.py").write_text(HOOKS + CONNECTS_IN_SETUP)
     cluster = CustomCluster(Adapter(f"{tmp_path / 'hooks.py'}:Connecting"), 2, tmp_path, Random(0))
     await cluster.setup()

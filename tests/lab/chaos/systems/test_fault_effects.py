@@ -17,11 +17,11 @@ from raftkv.lab.chaos.clients.keyed import Plan
 from raftkv.lab.chaos.errors import FaultFailed
 from raftkv.lab.chaos.nemesis import partitions, targets
 from raftkv.lab.chaos.nemesis.processes import Kill, Pause
-from raftkv.lab.chaos.proxy.network import CLIENTS
 from raftkv.lab.chaos.record import RunVerdict
 from raftkv.lab.chaos.systems.user_class.adapter import Adapter
 from raftkv.lab.chaos.systems.user_class.clients import CustomClients
 from raftkv.lab.chaos.systems.user_class.cluster import CustomCluster
+from raftkv.lab.proxy.network import CLIENTS
 from tests.lab.chaos.records import a_record
 from tests.waiting import until
 

@@ -13,7 +13,6 @@ from typing import Any, NamedTuple
 
 from raftkv.lab.chaos.errors import ChaosViolation, as_chaos_error
 from raftkv.lab.chaos.interface import RUNNING, Capability, Effect, NodeState, System, Undo, cancel_all
-from raftkv.lab.chaos.proxy.link import Impairment, LinkId
 from raftkv.lab.chaos.systems.maelstrom.journal import Journal, Traced
 from raftkv.lab.chaos.systems.maelstrom.node import MAX_UNREAD_BYTES, Log, NodeProcess
 from raftkv.lab.chaos.systems.maelstrom.protocol import (
@@ -26,6 +25,7 @@ from raftkv.lab.chaos.systems.maelstrom.protocol import (
     encode,
 )
 from raftkv.lab.cluster.watchdog import Watchdog
+from raftkv.lab.proxy.link import Impairment, LinkId
 
 MAX_TRACED = 100_000
 """The trace keeps this many messages, the newest."""

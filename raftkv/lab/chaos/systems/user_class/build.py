@@ -12,7 +12,7 @@ from raftkv.lab.chaos.systems.user_class.adapter import Adapter
 from raftkv.lab.chaos.systems.user_class.clients import CustomClients, generator_for
 from raftkv.lab.chaos.systems.user_class.cluster import CustomCluster
 from raftkv.lab.checkers.elle.levels import level_named
-from raftkv.lab.user_classes import model_named
+from raftkv.lab.checkers.linearizability.custom import model_named
 
 MIX = Mix(repeated=(0, 0, 1, 2, -1, LARGE_VALUE), prefix="k")
 

@@ -9,13 +9,13 @@ from random import Random
 from raftkv.lab.chaos.custom import Node
 from raftkv.lab.chaos.errors import ChaosError, FaultFailed
 from raftkv.lab.chaos.interface import RUNNING, Effect, NodeState, Undo
-from raftkv.lab.chaos.proxy.link import LinkId
-from raftkv.lab.chaos.proxy.network import CLIENTS
 from raftkv.lab.chaos.systems.proxied import POLL_SECONDS, START_SECONDS, LocalNode, LocalSystem
 from raftkv.lab.chaos.systems.user_class.adapter import Adapter
 from raftkv.lab.cluster.launcher import environment
 from raftkv.lab.cluster.layout import HOST
 from raftkv.lab.cluster.ports import free_ports
+from raftkv.lab.proxy.link import LinkId
+from raftkv.lab.proxy.network import CLIENTS
 from raftkv.lab.user_classes import in_words
 from raftkv.platform.processes import connected_ports
 

@@ -17,7 +17,7 @@ async def test_clients_can_connect_as_soon_as_the_cluster_has_started(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """This holds even if a node has a leader before its proxy has noticed that it listens."""
-    monkeypatch.setattr("raftkv.lab.chaos.proxy.proxy.RECONNECT_SECONDS", 3.0)
+    monkeypatch.setattr("raftkv.lab.proxy.proxy.RECONNECT_SECONDS", 3.0)
     cluster = Cluster(raftkv_program(), 1, tmp_path, Random(1))
     await cluster.setup()
     try:

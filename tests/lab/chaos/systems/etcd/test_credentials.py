@@ -6,7 +6,6 @@ import pytest
 
 from raftkv.cli.admin.flags import FLAGS
 from raftkv.lab.chaos.options import RunOptions
-from raftkv.lab.chaos.proxy.peer_id import is_complete
 from raftkv.lab.chaos.systems.etcd.credentials import (
     INSECURE,
     Credentials,
@@ -14,6 +13,7 @@ from raftkv.lab.chaos.systems.etcd.credentials import (
     connections,
     current_credentials,
 )
+from raftkv.lab.proxy.peer_id import is_complete
 from raftkv.server.config import Config
 
 pytestmark = pytest.mark.slow

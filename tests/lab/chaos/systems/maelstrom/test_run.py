@@ -16,13 +16,13 @@ from raftkv.classroom.project import starter
 from raftkv.cli.main import main
 from raftkv.lab.chaos.errors import ChaosViolation
 from raftkv.lab.chaos.nemesis.catalogue import kinds_for
-from raftkv.lab.chaos.proxy.link import Impairment
 from raftkv.lab.chaos.recheck import check_again
 from raftkv.lab.chaos.record import RunVerdict
 from raftkv.lab.chaos.systems.maelstrom import node
 from raftkv.lab.chaos.systems.maelstrom.network import MessageNetwork
 from raftkv.lab.chaos.systems.maelstrom.run import watched
 from raftkv.lab.cluster.processes import command_line, wait_until
+from raftkv.lab.proxy.link import Impairment
 from tests.classroom.project import figure2_node
 from tests.lab.chaos.counted import end_runs_on_a_count
 from tests.lab.chaos.records import a_record

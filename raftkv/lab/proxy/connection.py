@@ -3,9 +3,9 @@
 import asyncio
 from collections.abc import Callable
 
-from raftkv.lab.chaos.proxy import peer_id
-from raftkv.lab.chaos.proxy.link import Link
-from raftkv.lab.chaos.proxy.pipe import Pipe
+from raftkv.lab.proxy import peer_id
+from raftkv.lab.proxy.link import Link
+from raftkv.lab.proxy.pipe import Pipe
 
 
 class Connection:

@@ -13,15 +13,15 @@ from unittest.mock import ANY
 import pytest
 
 from raftkv.lab.chaos.nemesis.links import Blocked
-from raftkv.lab.chaos.proxy import listener
-from raftkv.lab.chaos.proxy.link import Counters, Impairment, Link
-from raftkv.lab.chaos.proxy.network import CLIENTS, Network, since
-from raftkv.lab.chaos.proxy.pipe import MAX_BUFFERED_BYTES, Pipe
 from raftkv.lab.chaos.systems.etcd.cluster import External
 from raftkv.lab.cluster import free_ports
+from raftkv.lab.proxy import listener
+from raftkv.lab.proxy.link import Counters, Impairment, Link
+from raftkv.lab.proxy.network import CLIENTS, Network, since
+from raftkv.lab.proxy.pipe import MAX_BUFFERED_BYTES, Pipe
 from raftkv.platform.network import loop_factory
 from raftkv.server.peer.handshake import Hello
-from tests.lab.chaos.proxy.echo import Echo, is_broken
+from tests.lab.proxy.echo import Echo, is_broken
 from tests.waiting import until
 
 HOST = "127.0.0.1"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftkv.lab.chaos.proxy.peer_id import MAX_HEADER_BYTES, is_complete, source_of
+from raftkv.lab.proxy.peer_id import MAX_HEADER_BYTES, is_complete, source_of
 from raftkv.server.peer.handshake import Hello
 
 ETCD_STREAM = (

@@ -4,9 +4,9 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import fields
 from random import Random
 
-from raftkv.lab.chaos.proxy.connection import Connection
-from raftkv.lab.chaos.proxy.link import Counters, Impairment, Link, LinkId
-from raftkv.lab.chaos.proxy.proxy import Proxy
+from raftkv.lab.proxy.connection import Connection
+from raftkv.lab.proxy.link import Counters, Impairment, Link, LinkId
+from raftkv.lab.proxy.proxy import Proxy
 
 CLIENTS = "clients"
 """The endpoint name that all clients share."""

@@ -4,7 +4,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable
 
-from raftkv.lab.chaos.proxy.link import Link
+from raftkv.lab.proxy.link import Link
 
 MAX_BUFFERED_BYTES = 256 * 1024
 """Bytes that a pipe buffers. Beyond it the pipe stops reading, which gives the sender backpressure."""

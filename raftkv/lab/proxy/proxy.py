@@ -1,14 +1,14 @@
-"""A user-space TCP proxy for one address of one node. It runs in the harness's process."""
+"""A user-space TCP proxy for one address of one node. It runs in the process that injects the faults."""
 
 import asyncio
 import socket
 from collections.abc import Callable
 from typing import Protocol, cast
 
-from raftkv.lab.chaos.proxy.connection import Connection
-from raftkv.lab.chaos.proxy.link import Link
-from raftkv.lab.chaos.proxy.listener import ProxyListener
 from raftkv.lab.cluster.ports import is_listening
+from raftkv.lab.proxy.connection import Connection
+from raftkv.lab.proxy.link import Link
+from raftkv.lab.proxy.listener import ProxyListener
 
 MAX_CONNECTIONS = 4096
 """Connections per proxy, including hung ones. Further connections are reset."""

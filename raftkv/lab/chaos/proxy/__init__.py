@@ -1,1 +1,0 @@
-"""TCP proxies that inject network faults between members."""
