@@ -79,10 +79,6 @@ def imported_modules(path: Path) -> Iterator[str]:
         elif isinstance(node, ast.ImportFrom) and node.module is not None:
             yield node.module
             yield from (f"{node.module}.{alias.name}" for alias in node.names)
-        elif isinstance(node, ast.Call) and getattr(node.func, "id", "") in ("LazyHandler", "partial"):
-            # a subcommand's handler; tests/cli/test_parser.py checks that it exists
-            texts = (str(one.value) for one in node.args if isinstance(one, ast.Constant))
-            yield from (f"raftkv.cli.{text.rpartition('.')[0]}" for text in texts)
 
 
 def iterates_over_a_set(node: ast.AST) -> bool:

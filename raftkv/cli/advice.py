@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from raftkv.cli.args import serve_flags
 from raftkv.cli.connection import (
     cluster_directory,
     endpoints,
@@ -21,7 +22,6 @@ from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.parser import build_parser, cluster_flags
 from raftkv.errors import RaftKvError
 from raftkv.platform.console import quote
-lazy from raftkv.cli.cluster.parser import serve_flags
 lazy from raftkv.cli.transport import CommandClient, ConnectionOptions, parse_endpoint
 lazy from raftkv.client import Refused
 lazy from raftkv.client.classification import NOT_SERVING, classify

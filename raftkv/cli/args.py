@@ -5,7 +5,6 @@ import os
 import sys
 from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import cache
-from importlib import import_module
 from itertools import islice, takewhile
 from typing import Any, NoReturn
 lazy import json
@@ -36,27 +35,14 @@ _SYNONYMS = {
 """Subcommands of other programs, and raftkv's command lines for what they can mean."""
 
 
-class LazyHandler:
-    """A subcommand's handler, named by string so that its module is imported only when it runs.
+type Handler = Callable[[argparse.Namespace], int]
+"""A function that runs a subcommand, and returns its exit code."""
 
-    ``path`` is ``MODULE.FUNCTION`` below ``raftkv.cli``. A handler that serves several subcommands receives
-    ``action`` as its first argument.
-    """
+type GetHandler = Callable[[], Handler]
+"""A function that returns a handler, as in ``lambda: keys.put``.
 
-    def __init__(self, path: str, action: str = "") -> None:
-        self.path = path
-        self._action = action
-
-    def resolve(self) -> Callable[..., int]:
-        """Import the module and return the handler function."""
-        module, _, name = self.path.rpartition(".")
-        handler: Callable[..., int] = getattr(import_module(f"raftkv.cli.{module}"), name)
-        return handler
-
-    def __call__(self, arguments: argparse.Namespace) -> int:
-        """Run the handler and return its exit code."""
-        handler = self.resolve()
-        return handler(self._action, arguments) if self._action else handler(arguments)
+With a ``lazy import`` of ``keys``, that module is loaded only when its subcommand runs.
+"""
 
 
 # ---------------------------------------------------------------- parsers
@@ -96,11 +82,11 @@ class Parser(argparse.ArgumentParser):
 
     With ``intermixed``, options may come before, between and after the positional arguments. With
     ``takes_program``, the words after ``--`` are a command to run, stored as ``program``. ``overview``
-    replaces the generated help. ``overrides`` holds subcommands that take the place of the first positional
-    argument, as ``check`` does in ``raftkv history check``. With ``single_dash``, ``-name`` means
-    ``--name``, as in Go programs. With ``is_group``, a subcommand's options may come before its name, as in
-    ``endpoint --cluster status``. ``add_hidden`` adds options that the help leaves out; it runs only if this
-    parser is used, so that many of them do not slow down other subcommands.
+    replaces the generated help. ``overrides`` holds functions that build the parsers of subcommands that take
+    the place of the first positional argument, as ``check`` does in ``raftkv history check``. With
+    ``single_dash``, ``-name`` means ``--name``, as in Go programs. With ``is_group``, a subcommand's options
+    may come before its name, as in ``endpoint --cluster status``. ``add_hidden`` adds options that the help
+    leaves out; it runs only if this parser is used, so that many of them do not slow down other subcommands.
     """
 
     def __init__(
@@ -115,7 +101,7 @@ class Parser(argparse.ArgumentParser):
         **options: Any,
     ) -> None:
         super().__init__(*args, **{"allow_abbrev": False, "formatter_class": HelpFormatter, **options})
-        self.overrides: dict[str, Parser] = {}
+        self.overrides: dict[str, Callable[[], Parser]] = {}
         self._intermixed = intermixed
         self._takes_program = takes_program
         self._single_dash = single_dash
@@ -126,7 +112,14 @@ class Parser(argparse.ArgumentParser):
 
     def subcommands(self) -> dict[str, Parser]:
         """Return the parsers of the direct subcommands, by name."""
-        parsers = dict(self.overrides)
+        return {name: build() for name, build in self.overrides.items()} | self._subparsers_by_name()
+
+    def _subcommand_names(self) -> list[str]:
+        """Return the names of the direct subcommands, without building the parsers of ``overrides``."""
+        return [*self.overrides, *self._subparsers_by_name()]
+
+    def _subparsers_by_name(self) -> dict[str, Parser]:
+        parsers: dict[str, Parser] = {}
         for action in self._actions:
             if action.nargs == argparse.PARSER and isinstance(action.choices, dict):
                 parsers |= action.choices
@@ -144,7 +137,7 @@ class Parser(argparse.ArgumentParser):
 
     def reject_subcommand(self, name: str) -> NoReturn:
         """Report an unknown subcommand as a usage error, and suggest the closest known one."""
-        names = self.subcommands()
+        names = self._subcommand_names()
         meant = [line for line in _SYNONYMS.get(name.lower(), ()) if line.split()[0] in names]
         if meant := meant or _closest(name, names):
             hint = f"did you mean {' or '.join(map(repr, meant))}?"
@@ -169,7 +162,7 @@ class Parser(argparse.ArgumentParser):
     def _unknown_flag(self, words: Iterable[str]) -> str:
         """Return the error for the first long flag that this parser lacks, or ""."""
         known = self._option_string_actions
-        ends = {"--", *self.subcommands()}  # later flags are not this parser's
+        ends = {"--", *self._subcommand_names()}  # later flags are not this parser's
         for word in takewhile(lambda word: word not in ends, words):
             flag = word.partition("=")[0]
             if flag.startswith("--") and " " not in flag and not {word, flag} & known.keys():
@@ -184,12 +177,12 @@ class Parser(argparse.ArgumentParser):
         Unknown words are an error here already, so that it comes with the subcommand's own usage.
         """
         words = list(sys.argv[1:] if args is None else args)
-        lacks_subcommand = not words and self.subcommands() and not self.get_default("run")
+        lacks_subcommand = not words and self._subcommand_names() and not self.get_default("get_handler")
         if lacks_subcommand and type(self) is Parser:  # the subclasses report it as any other usage error
             self.print_help()
             self.exit(Exit.USAGE)
         if words and words[0] in self.overrides:
-            return self.overrides[words[0]].parse_known_args(words[1:], namespace)
+            return self.overrides[words[0]]().parse_known_args(words[1:], namespace)
         if self._add_hidden:
             self._add_hidden(self)
             self._add_hidden = None
@@ -241,7 +234,7 @@ class Parser(argparse.ArgumentParser):
 
         A value that is itself an option of this parser needs ``=``, because more likely one was forgotten.
         """
-        known, ends = self._option_string_actions, {"--", *self.subcommands()}
+        known, ends = self._option_string_actions, {"--", *self._subcommand_names()}
         done, rest = [], list(words)
         while rest and rest[0] not in ends:
             word = rest.pop(0)
@@ -338,15 +331,15 @@ def subcommand(
     subparsers: Any,
     name: str,
     summary: str,
-    run: LazyHandler,
+    get_handler: GetHandler,
     *parents: argparse.ArgumentParser,
     **options: Any,
 ) -> Any:
-    """Add a subcommand whose handler is ``run``, and return its parser."""
+    """Add a subcommand, and return its parser."""
     parser = subparsers.add_parser(
         name, help=summary, description=sentence(summary), parents=list(parents), **options
     )
-    parser.set_defaults(run=run)
+    parser.set_defaults(get_handler=get_handler)
     return parser
 
 
@@ -354,12 +347,12 @@ def client_subcommand(
     subparsers: Any,
     name: str,
     summary: str,
-    run: LazyHandler,
+    get_handler: GetHandler,
     *parents: argparse.ArgumentParser,
     **options: Any,
 ) -> Any:
     """Add a subcommand that takes the client options, in any position, and return its parser."""
-    parser = subcommand(subparsers, name, summary, run, *parents, _CLIENT, intermixed=True, **options)
+    parser = subcommand(subparsers, name, summary, get_handler, *parents, _CLIENT, intermixed=True, **options)
     parser.set_defaults(is_client=True)
     return parser
 
@@ -377,6 +370,16 @@ def sentence(text: str) -> str:
 
 
 # ---------------------------------------------------------------- argument types
+
+
+class Default(str):
+    """A flag's default that can be told from the same text on the command line."""
+
+    __slots__ = ()
+
+
+class DefaultNumber(float):
+    """The same for a number."""
 
 
 def positive(text: str) -> int:
@@ -520,6 +523,19 @@ CLIENT_OPTIONS_NOTE = (
     "These may also come before the subcommand. Each except --json and --max-* can be set in the "
     "environment: --dial-timeout is RAFTKV_DIAL_TIMEOUT. A flag overrides its variable."
 )
+
+
+SERVE_PREFIX = "serve --"
+"""Prefix of the attributes that hold the flags of ``serve``, before each flag's name."""
+
+
+def serve_flags(arguments: argparse.Namespace) -> dict[str, str]:
+    """Return the flags of ``serve`` that ``up`` or ``restart`` was given, by their main names."""
+    return {
+        name.removeprefix(SERVE_PREFIX): "false" if value is False else value
+        for name, value in vars(arguments).items()
+        if name.startswith(SERVE_PREFIX)
+    }
 
 
 def add_client_options(parser: argparse.ArgumentParser, *, with_defaults: bool) -> None:

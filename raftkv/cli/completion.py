@@ -2,6 +2,7 @@
 
 import argparse
 from collections.abc import Iterator, Sequence
+from functools import partial
 from shlex import quote
 
 from raftkv.cli.args import Parser
@@ -82,7 +83,7 @@ def subcommand_at(parser: Parser, words: Sequence[str]) -> Subcommand:
 def _help_topics(parser: Parser) -> Parser:
     """Return the tree of subcommands without their arguments, which is what can follow ``help``."""
     topics = Parser(description=parser.description)
-    topics.overrides = {name: _help_topics(child) for name, child in parser.subcommands().items()}
+    topics.overrides = {name: partial(_help_topics, child) for name, child in parser.subcommands().items()}
     return topics
 
 

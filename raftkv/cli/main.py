@@ -7,10 +7,8 @@ import os
 import signal
 import sys
 from collections.abc import Sequence
-from functools import partial
 from itertools import pairwise
 
-from raftkv.cli.advice import advice_for, local_advice, options_for_hint
 from raftkv.cli.connection import (
     resolve_output_options,
 )
@@ -20,6 +18,7 @@ from raftkv.cli.output import discard_stdout, error_text, print_json
 from raftkv.cli.parser import CLIENT_SUBCOMMANDS, build_parser
 from raftkv.errors import RaftKvError
 from raftkv.platform.console import hint_options, prepare_streams
+lazy from raftkv.cli.advice import advice_for, local_advice, options_for_hint
 
 GC_THRESHOLD_OBJECTS = 100_000
 """New objects after which a client subcommand collects garbage: more than its imports create."""
@@ -54,7 +53,7 @@ def _requests_json(words: Sequence[str]) -> bool:
 def run_command_line(parser: argparse.ArgumentParser, words: Sequence[str]) -> int:
     """Parse and run a command line; return its exit code. Raises SystemExit for help and usage errors."""
     arguments = parser.parse_args(words)
-    with hint_options(partial(options_for_hint, arguments)):
+    with hint_options(lambda hint, line: options_for_hint(arguments, hint, line)):
         return _run(arguments)
 
 
@@ -62,7 +61,8 @@ def _run(arguments: argparse.Namespace) -> int:
     code: int = Exit.OK
     try:
         resolve_output_options(arguments)
-        code = int(arguments.run(arguments))
+        handler = arguments.get_handler()
+        code = int(handler(arguments))
         sys.stdout.flush()
         return code
     except BrokenPipeError:

@@ -1,6 +1,7 @@
 """The top-level parser, the overview that ``raftkv --help`` prints, and the tree of subcommands.
 
-No parser module imports a handler; see ``LazyHandler``.
+This is where the three parts meet: no other module of the store imports the lab or the course. Their parsers
+are loaded only for their own subcommands, and for a list of all subcommands.
 """
 
 import argparse
@@ -12,7 +13,6 @@ from raftkv.cli.args import (
     CLIENT_OPTIONS,
     JSON,
     JsonParser,
-    LazyHandler,
     Parser,
     add_client_options,
     after_options,
@@ -21,6 +21,7 @@ from raftkv.cli.args import (
     subcommand,
 )
 from raftkv.cli.exits import Exit
+lazy from raftkv.cli import completion, manual, sbom, shell, version
 lazy from raftkv.cli.admin import parser as admin
 lazy from raftkv.cli.cluster import parser as cluster
 lazy from raftkv.cli.course import parser as course
@@ -113,7 +114,7 @@ def cluster_flags(words: Sequence[str]) -> tuple[str, ...]:
 
 
 def build_parser(*words: str, as_json: bool = False) -> Parser:
-    """Return the parser of the ``raftkv`` command. Parsing stores the subcommand's handler as ``run``.
+    """Return the parser of the ``raftkv`` command. Parsing stores the subcommand's ``get_handler``.
 
     ``words`` are the start of the command line, if it is known. The parser may then contain only their
     subcommand, because building all of them takes longer than a request to a cluster. With ``as_json``, usage
@@ -127,7 +128,7 @@ def build_parser(*words: str, as_json: bool = False) -> Parser:
     subparsers = parser.add_subparsers(metavar="SUBCOMMAND", required=True, prog="raftkv")
     first = next(iter(words[after_options(words, parser.arguments()) :]), "")
     if first in _KEYS.names:
-        kv.BUILDERS[first](subparsers)
+        _add_key_subcommand(subparsers, first)
     elif first in _ADMIN.names + _SERVER.names:
         admin.BUILDERS[first](subparsers)
     elif first in _COURSE.names:
@@ -136,6 +137,8 @@ def build_parser(*words: str, as_json: bool = False) -> Parser:
         lab.add_subcommands(subparsers)
     elif first in _LOCAL.names + _FAULTS.names + _KUBE.names:
         cluster.add_subcommands(subparsers)
+    elif first in _TOOLS.names or (words and not first):  # --help and --version have no subcommand
+        _add_tools(subparsers)
     else:
         _add_all(subparsers)
     return parser
@@ -149,43 +152,46 @@ def _overview() -> str:
 
 def _add_all(subparsers: Any) -> None:
     cluster.add_subcommands(subparsers)
-    for add in (*kv.BUILDERS.values(), *admin.BUILDERS.values()):
+    for name in kv.BUILDERS:
+        _add_key_subcommand(subparsers, name)
+    for add in admin.BUILDERS.values():
         add(subparsers)
     lab.add_subcommands(subparsers)
     course.add_subcommands(subparsers)
     _add_tools(subparsers)
 
 
+def _add_key_subcommand(subparsers: Any, name: str) -> None:
+    kv.BUILDERS[name](subparsers)
+    if name == "history":  # `history check` belongs to the lab
+        history = subparsers.choices[name]
+        history.overrides["check"] = lambda: lab.history_check_parser(history)
+
+
 def _add_tools(subparsers: Any) -> None:
-    parser = subcommand(
-        subparsers, "help", "print the help of a subcommand", LazyHandler("parser.print_help")
-    )
+    parser = subcommand(subparsers, "help", "print the help of a subcommand", lambda: print_help)
     text = "a subcommand, such as put or lease grant (default: list them all)"
     parser.add_argument("path", nargs="*", default=[], metavar="SUBCOMMAND", help=text)
 
-    parser = subcommand(
-        subparsers, "manual", "print the reference of all subcommands", LazyHandler("manual.run")
-    )
+    parser = subcommand(subparsers, "manual", "print the reference of all subcommands", lambda: manual.run)
     formats = ("text", "markdown", "man")
     parser.add_argument("--format", choices=formats, default="text", help="output format (default: text)")
 
     text = "run subcommands at a prompt, with tab completion and a command history"
-    client_subcommand(subparsers, "shell", text, LazyHandler("shell.run"))
+    client_subcommand(subparsers, "shell", text, lambda: shell.run)
 
-    parser = subcommand(
-        subparsers, "completion", "print a shell completion script", LazyHandler("completion.run")
-    )
+    parser = subcommand(subparsers, "completion", "print a shell completion script", lambda: completion.run)
     parser.add_argument("shell", choices=("bash", "zsh", "fish"), help="the shell to print it for")
 
     text = "print the versions of raftkv, the etcd API and Python"
-    subcommand(subparsers, "version", text, LazyHandler("version.run"), JSON)
+    subcommand(subparsers, "version", text, lambda: version.run, JSON)
     text = "print raftkv's dependencies with their versions and licences, as a CycloneDX SBOM"
-    subcommand(subparsers, "sbom", text, LazyHandler("sbom.run"))
+    subcommand(subparsers, "sbom", text, lambda: sbom.run)
 
 
 def print_help(arguments: argparse.Namespace) -> int:
     """Run ``raftkv help``: print what ``--help`` prints for the named subcommand."""
-    parser = build_parser(as_json=arguments.json)
+    parser = build_parser(*arguments.path, as_json=arguments.json)
     for name in arguments.path:
         parser = parser.subcommands().get(name) or parser.reject_subcommand(name)
     parser.print_help()

@@ -60,7 +60,7 @@ def test_cluster_flags_agree_with_every_parser(parser):
     assert cluster_flags([]) == ()  # the record of a chaos run may lack its command
     for command in walk(parser):
         # The --endpoints of a chaos run is not the client option, and its own hints repeat it.
-        if command.parser.get_default("run") and command.path[0] not in ("chaos", *ALIASES):
+        if command.parser.get_default("get_handler") and command.path[0] not in ("chaos", *ALIASES):
             flags = {flag for option in command.options for flag in option.option_strings}
             assert {*cluster_flags(command.path)} == flags & {"--data", "--user", "--endpoints"}, command.path
             assert command.is_client == ("--endpoints" in flags), command.path

@@ -112,8 +112,8 @@ def test_the_tables_cover_every_subcommand_and_every_option_with_a_path():
     missing = []
     for command in walk(build_parser()):
         path = " ".join(command.path)
-        if not command.parser.get_default("run") or path == "serve":  # a member's flags have their own tests
-            continue
+        if not command.parser.get_default("get_handler") or path == "serve":
+            continue  # a member's flags have their own tests
         if path not in covered and command.path[0] not in WRITE_NO_FILE.split():
             missing.append(path)
         flags = (one.option_strings[0] for one in command.options if one.metavar in ("FILE", "DIR"))

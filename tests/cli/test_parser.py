@@ -5,7 +5,6 @@ import shlex
 
 import pytest
 
-from raftkv.cli.args import LazyHandler
 from raftkv.cli.connection import _given_tls
 from raftkv.cli.exits import Exit
 from raftkv.cli.main import main
@@ -51,7 +50,7 @@ def test_overview_lists_every_subcommand_once(cli):
 def test_each_group_has_a_valid_example_of_its_own(cli, group):
     words = shlex.split(group.example)
     assert words[0] in group.names
-    assert isinstance(build_parser().parse_args(words).run, LazyHandler)
+    assert callable(build_parser().parse_args(words).get_handler())
     assert f"  $ raftkv {group.example}\n" in cli("--help")[1]
 
 
@@ -169,13 +168,13 @@ def test_key_that_resembles_check_is_still_a_key():
 
 
 def test_every_handler_can_be_imported():
-    """A handler is imported only when it runs, so nothing else would notice a wrong name."""
+    """A handler is imported only when it runs, so no other subcommand would notice a broken import."""
     for command in COMMANDS:
-        handler = command.parser.get_default("run")
-        if handler is None:
+        get_handler = command.parser.get_default("get_handler")
+        if get_handler is None:
             assert command.parser.subcommands(), command.path
         else:
-            assert callable(handler.resolve()), command.path
+            assert callable(get_handler()), command.path
 
 
 @pytest.mark.parametrize("name", TOP_LEVEL)

@@ -8,7 +8,7 @@ import time
 from functools import partial
 from pathlib import Path
 
-from raftkv.cli.cluster.parser import describes_cluster
+from raftkv.cli.args import serve_flags
 from raftkv.cli.cluster.view import ClusterStatus, process_json
 from raftkv.cli.connection import (
     cluster_directory,
@@ -89,13 +89,23 @@ def check_start(arguments: argparse.Namespace) -> None:
     if not is_inherited(arguments):
         return
     root = cluster_directory(arguments)
-    if describes_cluster(arguments) or not (root / MARKER).exists():
+    if _describes_cluster(arguments) or not (root / MARKER).exists():
         raise ConfigError(
             f"nothing was started, because it is not clear which cluster you mean\n"
             f"for the one of a parent directory, add: --data {console.quote(str(root))}\n"
             f"for one in this directory, add: --data {DEFAULT_FOLDER}"
         )
     print_stderr(f"using the cluster in {root}; for one in this directory, add: --data {DEFAULT_FOLDER}")
+
+
+def _describes_cluster(arguments: argparse.Namespace) -> bool:
+    """Return whether ``up`` or ``kube up`` was given any option besides ``--data`` and ``--json``."""
+    values = ("size", "ports", "chaos", "restore", "core", "core_on", "secure_port")
+    return (
+        any(getattr(arguments, name, None) is not None for name in values)
+        or any(getattr(arguments, name, False) for name in ("tmp", "tls", "flags"))
+        or bool(serve_flags(arguments))
+    )
 
 
 def open_cluster(arguments: argparse.Namespace, *, changes: bool = False) -> LocalCluster:

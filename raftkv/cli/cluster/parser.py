@@ -10,8 +10,9 @@ from raftkv.cli.args import (
     JSON,
     MEMBER_NAME,
     PASSWORD,
+    SERVE_PREFIX,
     USER,
-    LazyHandler,
+    GetHandler,
     Parser,
     local_member,
     may_be_empty,
@@ -21,6 +22,7 @@ from raftkv.cli.args import (
     subcommand,
 )
 lazy from raftkv.cli.admin.etcd_flags import ALL_FLAGS
+lazy from raftkv.cli.cluster import demo, doctor, faults, kube, lifecycle, log, logs, members, processes, top
 
 _CLUSTER = (DATA, JSON)
 _CLUSTER_WITH_LOGIN = (USER, PASSWORD, DATA, JSON)
@@ -30,13 +32,7 @@ _PORTS_HELP = (
     "also moves a stopped cluster whose ports are taken "
     "(default: $RAFTKV_PORTS, else 2379,2380,22379,22380,32379,32380)"
 )
-_SERVE_PREFIX = "serve --"
-"""Prefix of the attributes that hold the flags of ``serve``, before each flag's name."""
 _NEGATIVE_OFFSET = re.compile(r"-\.?\d")
-
-_lifecycle = partial(LazyHandler, "cluster.lifecycle.run")
-_members = partial(LazyHandler, "cluster.members.run")
-_faults = partial(LazyHandler, "cluster.faults.run")
 
 
 def add_subcommands(subparsers: Any) -> None:
@@ -46,10 +42,10 @@ def add_subcommands(subparsers: Any) -> None:
     _add_views(subparsers)
     _add_membership(subparsers)
     text = "diagnose problems with the local cluster and suggest fixes"
-    subcommand(subparsers, "doctor", text, LazyHandler("cluster.doctor.run"), *_CLUSTER_WITH_LOGIN)
+    subcommand(subparsers, "doctor", text, lambda: doctor.run, *_CLUSTER_WITH_LOGIN)
     text = "show Raft handling a crash and a partition on a temporary cluster, within a minute"
-    demo = subcommand(subparsers, "demo", text, LazyHandler("cluster.demo.run"), JSON)
-    demo.add_argument("--wait", action="store_true", help="wait for Enter before each step")
+    parser = subcommand(subparsers, "demo", text, lambda: demo.run, JSON)
+    parser.add_argument("--wait", action="store_true", help="wait for Enter before each step")
     text = "delete the data of the stopped local cluster"
     clean = subcommand(subparsers, "clean", text, _lifecycle("clean"), *_CLUSTER)
     clean.add_argument("--yes", action="store_true", help="do not ask for confirmation")
@@ -58,6 +54,22 @@ def add_subcommands(subparsers: Any) -> None:
     _add_machine_faults(subparsers)
     subcommand(subparsers, "heal", "clear all network, clock and disk faults", _faults("heal"), *_CLUSTER)
     _add_kube(subparsers)
+
+
+def _lifecycle(action: str) -> GetHandler:
+    return lambda: partial(lifecycle.run, action)
+
+
+def _members(action: str) -> GetHandler:
+    return lambda: partial(members.run, action)
+
+
+def _processes(action: str) -> GetHandler:
+    return lambda: partial(processes.run, action)
+
+
+def _faults(action: str) -> GetHandler:
+    return lambda: partial(faults.run, action)
 
 
 def _add_up(subparsers: Any) -> None:
@@ -99,7 +111,7 @@ def _add_up(subparsers: Any) -> None:
 
 def _add_serve_flag(parser: Any, *names: str, **options: Any) -> None:
     flags = (f"--{name}" for name in names)
-    parser.add_argument(*flags, dest=_SERVE_PREFIX + names[0], default=argparse.SUPPRESS, **options)
+    parser.add_argument(*flags, dest=SERVE_PREFIX + names[0], default=argparse.SUPPRESS, **options)
 
 
 def _add_other_serve_flags(parser: Parser) -> None:
@@ -119,37 +131,18 @@ def _add_other_serve_flags(parser: Parser) -> None:
         _add_serve_flag(parser, name, *aliases, metavar="VALUE", help=argparse.SUPPRESS, **options)
 
 
-def serve_flags(arguments: argparse.Namespace) -> dict[str, str]:
-    """Return the flags of ``serve`` that ``up`` or ``restart`` was given, by their main names."""
-    return {
-        name.removeprefix(_SERVE_PREFIX): "false" if value is False else value
-        for name, value in vars(arguments).items()
-        if name.startswith(_SERVE_PREFIX)
-    }
-
-
-def describes_cluster(arguments: argparse.Namespace) -> bool:
-    """Return whether ``up`` or ``kube up`` was given any option besides ``--data`` and ``--json``."""
-    values = ("size", "ports", "chaos", "restore", "core", "core_on", "secure_port")
-    return (
-        any(getattr(arguments, name, None) is not None for name in values)
-        or any(getattr(arguments, name, False) for name in ("tmp", "tls", "flags"))
-        or bool(serve_flags(arguments))
-    )
-
-
 def _add_kube(subparsers: Any) -> None:
     details = "It needs the program kube-apiserver, in $KUBEBUILDER_ASSETS or on PATH."
-    kube = nested(subparsers, "kube", "run a real Kubernetes API server on the local cluster", details)
+    group = nested(subparsers, "kube", "run a real Kubernetes API server on the local cluster", details)
     text = "start the local cluster with --chaos and a kube-apiserver on it, and print the kubeconfig's path"
-    up = subcommand(kube, "up", text, LazyHandler("cluster.kube.up"), *_CLUSTER)
+    up = subcommand(group, "up", text, lambda: kube.up, *_CLUSTER)
     add = up.add_argument
     add("--ports", metavar="C1,P1,...", help=_PORTS_HELP)
     text = "the API server's port on 127.0.0.1 (default: the one it last had, else 6443)"
     add("--secure-port", type=int, metavar="PORT", help=text)
     add("flags", nargs="*", default=[], metavar="FLAG", help="more flags for kube-apiserver, after --")
     text = "stop the API server and the local cluster, and keep the data; the same as `down`"
-    subcommand(kube, "down", text, _lifecycle("down"), *_CLUSTER)
+    subcommand(group, "down", text, _lifecycle("down"), *_CLUSTER)
 
 
 def _add_views(subparsers: Any) -> None:
@@ -158,17 +151,15 @@ def _add_views(subparsers: Any) -> None:
     status.add_argument("--watch", action="store_true", help="refresh every second until Ctrl-C")
     subcommand(subparsers, "ps", "list the members' processes", _lifecycle("ps"), *_CLUSTER)
     text = "show a full-screen view of the local cluster, refreshed every second"
-    subcommand(subparsers, "top", text, LazyHandler("cluster.top.run"), USER, PASSWORD, DATA)
+    subcommand(subparsers, "top", text, lambda: top.run, USER, PASSWORD, DATA)
     text = "show the members' Raft logs side by side; for their log messages, see `logs`"
-    add = subcommand(
-        subparsers, "log", text, LazyHandler("cluster.log.run"), *_CLUSTER_WITH_LOGIN
-    ).add_argument
+    add = subcommand(subparsers, "log", text, lambda: log.run, *_CLUSTER_WITH_LOGIN).add_argument
     text = "members to show, such as n1 or leader (default: all)"
     add("names", nargs="*", default=[], type=local_member, metavar="NAME", help=text)
     text = "show the last N entries (default: 20)"
     add("-n", dest="count", type=positive, default=20, metavar="N", help=text)
     text = "print the members' log messages; for their Raft logs, see `log`"
-    add = subcommand(subparsers, "logs", text, LazyHandler("cluster.logs.run"), DATA).add_argument
+    add = subcommand(subparsers, "logs", text, lambda: logs.run, DATA).add_argument
     text = "one member, such as n1 or leader (default: all, merged by time)"
     add("name", nargs="?", type=local_member, metavar="NAME", help=text)
     add("-n", dest="lines", type=int, default=50, metavar="N", help="print the last N lines (default: 50)")
@@ -197,9 +188,8 @@ def _add_process_faults(subparsers: Any) -> None:
         ("pause", "pause members with SIGSTOP", f"{names}, or leader"),
         ("resume", "resume paused members", names),
     ):
-        run = LazyHandler("cluster.processes.run", name)
         hidden = _add_other_serve_flags if name == "restart" else None
-        parser = subcommand(subparsers, name, text, run, *_CLUSTER, add_hidden=hidden)
+        parser = subcommand(subparsers, name, text, _processes(name), *_CLUSTER, add_hidden=hidden)
         parser.add_argument("names", nargs="+", type=local_member, metavar="NAME", help=names_help)
     text = "Any flag of serve applies to this start only. Common ones follow."
     add = partial(_add_serve_flag, subparsers.choices["restart"].add_argument_group("flags of serve", text))

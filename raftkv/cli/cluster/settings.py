@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from raftkv.cli.admin.flags import FLAGS
-from raftkv.cli.cluster.parser import serve_flags
+from raftkv.cli.args import serve_flags
 from raftkv.cli.connection import cluster_directory, is_inherited
 from raftkv.cli.output import print_stderr
 from raftkv.errors import ConfigError

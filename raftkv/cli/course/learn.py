@@ -12,7 +12,7 @@ lazy import webbrowser
 from raftkv.classroom.exercise import Effort, Lesson, lessons
 from raftkv.classroom.outlines import outline_of
 from raftkv.classroom.workspace import Workspace
-from raftkv.cli.course.parser import exercise_numbers
+from raftkv.cli.course.arguments import exercise_numbers
 from raftkv.cli.exits import Exit
 from raftkv.cli.output import print_stderr, print_table, print_verdict
 from raftkv.errors import ConfigError

@@ -5,14 +5,14 @@ import re
 from functools import partial
 from typing import Any
 
-from raftkv.cli.args import JSON, LazyHandler, may_be_empty, parent, positive, subcommand
+from raftkv.cli.args import JSON, GetHandler, may_be_empty, parent, positive, subcommand
+from raftkv.cli.course.arguments import exercise_numbers
+lazy from raftkv.cli.course import grade, learn, project, site
 
 _NUMBER_HELP = "exercise number, or its file in the current directory"
 _NUMBER = parent("number", metavar="N", help=_NUMBER_HELP)
 _TWIST_HELP = "use this variant of the exercise from now on ('' for none)"
 _TWIST = parent("--twist", type=may_be_empty, metavar="NAME", help=_TWIST_HELP)
-
-_learn = partial(LazyHandler, "course.learn.run")
 
 
 def add_subcommands(subparsers: Any) -> None:
@@ -21,20 +21,8 @@ def add_subcommands(subparsers: Any) -> None:
     _add_grade(subparsers)
 
 
-def exercise_numbers(text: str) -> list[int]:
-    """Parse a value of ``--exercise``, such as ``2``, ``0-6`` or ``7,8,13``. This is an argument type."""
-    error = argparse.ArgumentTypeError(f"{text!r}: give exercise numbers, such as 2, 0-6 or 7,8,13")
-    numbers: list[int] = []
-    for part in text.split(","):
-        ends = re.fullmatch(r"\s*(\d\d?)\s*-\s*(\d\d?)\s*", part)
-        try:
-            first, last = map(int, ends.groups() if ends else (part, part))
-        except ValueError:
-            raise error from None
-        if first > last:
-            raise error
-        numbers += range(first, last + 1)
-    return numbers
+def _learn(action: str) -> GetHandler:
+    return lambda: partial(learn.run, action)
 
 
 def _points(text: str) -> list[tuple[int, float]]:
@@ -53,38 +41,38 @@ def _add_learn(subparsers: Any) -> None:
     text = "implement Raft yourself, one rule at a time, in files in the current directory"
     parser = subcommand(subparsers, "learn", text, _learn("list"))
     parser.set_defaults(json=False)
-    learn = parser.add_subparsers(
+    group = parser.add_subparsers(
         title="subcommands", metavar="SUBCOMMAND", description="the default is list"
     )
-    subcommand(learn, "list", "list the exercises and your progress", _learn("list"))
-    subcommand(learn, "report", "write your progress to learn-report.md", _learn("report"))
+    subcommand(group, "list", "list the exercises and your progress", _learn("list"))
+    subcommand(group, "report", "write your progress to learn-report.md", _learn("report"))
     text = "print an exercise and create the file to fill in"
-    add = subcommand(learn, "start", text, _learn("start"), _TWIST).add_argument
+    add = subcommand(group, "start", text, _learn("start"), _TWIST).add_argument
     add("number", nargs="+", metavar="N", help="exercise numbers, as in 2, 0-6 or 4,5,14, or a file's name")
 
     text = "check your answer, and explain any failure"
-    add = subcommand(learn, "check", text, _learn("check"), _NUMBER, _TWIST).add_argument
+    add = subcommand(group, "check", text, _learn("check"), _NUMBER, _TWIST).add_argument
     add("--watch", action="store_true", help="check again whenever the file is saved")
     add(
         "--seed", type=int, default=0, metavar="SEED", help="first seed for the random schedules (default: 0)"
     )
     add("--long", action="store_true", help="run sixty times as many random schedules")
-    subcommand(learn, "hint", "print the next hint about your failure", _learn("hint"), _NUMBER)
+    subcommand(group, "hint", "print the next hint about your failure", _learn("hint"), _NUMBER)
 
     seed = parent(
         "--seed", type=int, default=0, metavar="SEED", help="the seed given to `check` (default: 0)"
     )
     text = "show the failure, or a guided scenario, as a page in the browser"
-    add = subcommand(learn, "show", text, _learn("show"), seed).add_argument
+    add = subcommand(group, "show", text, _learn("show"), seed).add_argument
     add("number", nargs="?", metavar="N", help=_NUMBER_HELP)
     text = (
         "play a narrated scenario instead: write, election, split-vote, log-repair, partitioned-leader, "
         "figure-8, figure-8e, stale-read, snapshot or membership"
     )
     add("--scenario", metavar="NAME", help=text)
-    subcommand(learn, "step", "go through the failure one step at a time", _learn("step"), _NUMBER, seed)
+    subcommand(group, "step", "go through the failure one step at a time", _learn("step"), _NUMBER, seed)
     pdb = subcommand(
-        learn, "pdb", "debug your code where it fails, or at one step", _learn("pdb"), _NUMBER, seed
+        group, "pdb", "debug your code where it fails, or at one step", _learn("pdb"), _NUMBER, seed
     )
     pdb.add_argument(
         "step",
@@ -94,20 +82,20 @@ def _add_learn(subparsers: Any) -> None:
         help="step number in the report (default: where it fails)",
     )
 
-    why = subcommand(learn, "why", "explain why a rule or invariant must hold", _learn("why"))
+    why = subcommand(group, "why", "explain why a rule or invariant must hold", _learn("why"))
     why.add_argument("rule", metavar="RULE", help="its name in a failure report, or a section such as 5.4.1")
     text = "start an exercise again; your file is kept as NAME.py.old, and older copies get a number"
-    subcommand(learn, "reset", text, _learn("reset"), _NUMBER)
+    subcommand(group, "reset", text, _learn("reset"), _NUMBER)
     text = "print the reference solution, once you have passed"
-    solution = subcommand(learn, "solution", text, _learn("solution"), _NUMBER)
+    solution = subcommand(group, "solution", text, _learn("solution"), _NUMBER)
     solution.add_argument("--give-up", action="store_true", help="print it even if you have not passed")
-    _add_project(learn)
-    _add_site(learn)
+    _add_project(group)
+    _add_site(group)
 
 
-def _add_site(learn: Any) -> None:
+def _add_site(group: Any) -> None:
     text = "write the course as a static web site, with exercises that are checked in the browser"
-    add = subcommand(learn, "site", text, LazyHandler("course.site.run")).add_argument
+    add = subcommand(group, "site", text, lambda: site.run).add_argument
     add("directory", metavar="DIR", help="where to write it; the first build needs npm and a network")
     text = "offer only these exercises, as in 2, 0-6 or 7,8,13; may be repeated (default: all)"
     add("--exercise", type=exercise_numbers, action="extend", default=[], metavar="N", help=text)
@@ -120,9 +108,9 @@ def _add_site(learn: Any) -> None:
     add("--port", type=int, default=8000, metavar="PORT", help="the port for --serve (default: 8000)")
 
 
-def _add_project(learn: Any) -> None:
+def _add_project(group: Any) -> None:
     text = "build a whole Raft key-value store in any language; without options, print the task"
-    add = subcommand(learn, "project", text, LazyHandler("course.project.run"), JSON).add_argument
+    add = subcommand(group, "project", text, lambda: project.run, JSON).add_argument
     add("--starter", choices=("python", "go"), help="write node.py or node.go, a node without Raft")
     add("--node", metavar="COMMAND", help="grade the node that this command starts")
     text = (
@@ -139,7 +127,7 @@ def _add_project(learn: Any) -> None:
 
 
 def _add_grade(subparsers: Any) -> None:
-    parser = subcommand(subparsers, "grade", "grade a class's submissions", LazyHandler("course.grade.run"))
+    parser = subcommand(subparsers, "grade", "grade a class's submissions", lambda: grade.run)
     add = parser.add_argument
     add(
         "directory",
@@ -195,8 +183,8 @@ def _add_grade(subparsers: Any) -> None:
     add("--points", type=_points, action="extend", default=[], metavar="N=POINTS", help=text)
 
 
-def _add_kit(grade: argparse.ArgumentParser) -> None:
-    add = grade.add_argument
+def _add_kit(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
     text = "write an autograder into DIR, instead of grading: for Gradescope, or with classroom a GitHub "
     text += "Actions workflow; needs --exercise or --project"
     add("--kit", choices=("gradescope", "classroom"), help=text)

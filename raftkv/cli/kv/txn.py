@@ -12,8 +12,8 @@ from raftkv.cli.args import LineParser
 from raftkv.cli.connection import connect
 from raftkv.cli.encoding import QUOTED, split_words, to_base64, unquote
 from raftkv.cli.exits import Exit
+from raftkv.cli.kv.arguments import add_delete_arguments, add_get_arguments, add_put_arguments
 from raftkv.cli.kv.keys import delete_body, parse_lease_id, put_body, range_body
-from raftkv.cli.kv.parser import add_delete_arguments, add_get_arguments, add_put_arguments
 from raftkv.cli.kv.printers import TxnPrinter
 from raftkv.cli.output import print_result
 from raftkv.cli.stdin import CommandInput, command_input

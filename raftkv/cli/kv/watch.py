@@ -22,7 +22,7 @@ from raftkv.cli.encoding import (
     to_base64,
 )
 from raftkv.cli.exits import Exit
-from raftkv.cli.kv.parser import add_watch_arguments
+from raftkv.cli.kv.arguments import add_watch_arguments
 from raftkv.cli.output import Table, error_text, print_stderr, print_streamed
 from raftkv.client.keys import prefix_of
 from raftkv.client.sync_streams import watch

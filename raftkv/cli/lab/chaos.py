@@ -12,10 +12,9 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from raftkv.cli.args import parse_seconds
+from raftkv.cli.args import Default, parse_seconds
 from raftkv.cli.exits import Exit
 from raftkv.cli.lab.chaos_options import run_options, shared_options
-from raftkv.cli.lab.parser import Default
 from raftkv.cli.output import print_json, print_stderr, print_table, print_verdict
 from raftkv.cli.progress import Progress
 from raftkv.lab.chaos import matrix

@@ -8,8 +8,7 @@ from collections.abc import Sequence
 from math import inf
 from pathlib import Path
 
-from raftkv.cli.args import parse_seconds
-from raftkv.cli.lab.parser import Default, DefaultNumber
+from raftkv.cli.args import Default, DefaultNumber, parse_seconds
 from raftkv.errors import ConfigError
 from raftkv.lab.chaos.checks.coverage import MIN_OPS
 from raftkv.lab.chaos.from_options import MAX_NODES, TRANSACTIONAL

@@ -98,7 +98,7 @@ def segments(member: Path) -> list[Path]:
 
 def run(*arguments: object) -> int:
     parsed = build_parser().parse_args(["wal", *map(str, arguments)])
-    code: int = parsed.run(parsed)
+    code: int = parsed.get_handler()(parsed)
     return code
 
 

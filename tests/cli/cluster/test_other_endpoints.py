@@ -38,7 +38,7 @@ def local_commands():
             *(one.choices[0] if one.choices else "n1" for one in command.positionals),
         ]
         for command in walk(build_parser())
-        if command.parser.get_default("run") and "--data" in cluster_flags(command.path)
+        if command.parser.get_default("get_handler") and "--data" in cluster_flags(command.path)
         if not command.is_client
     }
     assert {("up",), ("down",), ("kube", "down"), ("snapshot", "take"), *ONLY_LOOK} <= lines.keys()

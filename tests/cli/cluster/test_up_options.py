@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftkv.cli.admin.etcd_flags import ALL_FLAGS
-from raftkv.cli.cluster.parser import serve_flags
+from raftkv.cli.args import serve_flags
 from raftkv.cli.cluster.settings import ONE_START_FLAGS, REFUSED_FLAGS
 from raftkv.cli.exits import Exit
 from raftkv.cli.parser import build_parser
