@@ -20,26 +20,27 @@ from raftkv.cli.connection import (
 )
 from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.parser import build_parser, cluster_flags
-from raftkv.errors import RaftKvError
+from raftkv.errors import ExportNotBackup, NotABackup, RaftKvError
 from raftkv.platform.console import quote
 lazy from raftkv.cli.transport import CommandClient, ConnectionOptions, parse_endpoint
-lazy from raftkv.client import Refused
 lazy from raftkv.client.classification import NOT_SERVING, classify
+lazy from raftkv.client.errors import (
+    CatchingUp,
+    Compacted,
+    KeyNotFound,
+    LeaseNotFound,
+    NoAnswer,
+    OutcomeUnknown,
+    Refused,
+    Unreachable,
+)
 lazy from raftkv.lab.cluster.advice import commands, for_missing_cluster, for_stopped_cluster
-lazy from raftkv.lab.cluster.errors import command_hint
+lazy from raftkv.lab.cluster.errors import MemberDied, NoCluster, command_hint
 lazy from raftkv.lab.cluster.layout import HOST, MARKER, Layout, default_root, load, nearest_root
 lazy from raftkv.lab.cluster.quorum import ANSWER_SECONDS, explain_failure
 lazy from raftkv.lab.cluster.status import fetch_wait
 
-_ADVICE_BY_TYPE = {
-    "CatchingUp": "it needs a majority to go on: start any members that are down, or use another member",
-    "KeyNotFound": "--ignore-value and --ignore-lease need an existing key",
-    "NoAnswer": "raise --command-timeout, or see if the member is busy or paused:{status}",
-    "OutcomeUnknown": (
-        "check whether the write took effect before you retry it: "
-        "read the affected keys, or list the members, users or leases"
-    ),
-}
+_NEEDS_MAJORITY = "it needs a majority to go on: start any members that are down, or use another member"
 
 _ADVICE_BY_MESSAGE = (
     (
@@ -68,18 +69,16 @@ _SUGGESTED_COMMANDS = {
 
 def local_advice(error: Exception, arguments: argparse.Namespace) -> str:
     """Return advice that depends on the local clusters of this machine, or ""."""
-    match type(error).__name__:
-        case "NoCluster":
+    match error:
+        case NoCluster():
             return for_missing_cluster()
-        case "PermissionError" if not arguments.data:
+        case PermissionError() if not arguments.data:
             if MARKER in str(error):  # falling back to the usual port could reach another cluster
                 flags = "--endpoints URL or --data DIR" if hasattr(arguments, "is_client") else "--data DIR"
                 return f"raftkv looked for a local cluster there; name your cluster with {flags}"
-        case "Unreachable" | "NoAnswer" | "OutcomeUnknown" | "Refused" | "CatchingUp" if hasattr(
-            arguments, "endpoint"
-        ):
+        case Unreachable() | NoAnswer() | OutcomeUnknown() | Refused() if hasattr(arguments, "endpoint"):
             with suppress(RaftKvError, OSError, ValueError):  # the cluster's directory has changed meanwhile
-                if exit_for(error) is not Exit.FAILED:
+                if exit_for(error) in (Exit.NO_LEADER, Exit.UNREACHABLE, Exit.UNKNOWN):
                     return _cluster_state(error, arguments) or _reported_waits(error, arguments)
     return ""
 
@@ -96,7 +95,7 @@ def _reported_waits(error: Exception, arguments: argparse.Namespace) -> str:
                 lines.append(wait.sentence(_without_login(url)))
     if not lines:
         return ""
-    lines.append(_ADVICE_BY_TYPE["CatchingUp"])
+    lines.append(_NEEDS_MAJORITY)
     return "\n".join([*lines, advice_for(error)] if exit_for(error) is Exit.UNKNOWN else lines)
 
 
@@ -120,23 +119,39 @@ def _cluster_state(error: Exception, arguments: argparse.Namespace) -> str:
 
 def advice_for(error: Exception) -> str:
     """Return advice on what to do about an error, or "" if there is none to add."""
-    match type(error).__name__:
-        case "Unreachable" if getattr(error, "is_tls_failure", False):
+    match error:
+        case Unreachable(is_tls_failure=True):
             return ""  # a server is listening, so starting a cluster would not help
-        case "Unreachable":
+        case ExportNotBackup(path=path):
+            return f"to write its keys to a running cluster: {command_hint(f'import {quote(path)}')}"
+        case MemberDied() | NotABackup():
+            return ""  # the patterns would match old errors in the quoted log or download
+    return _for_client_error(error) or _for_message(error)
+
+
+def _for_client_error(error: Exception) -> str:
+    match error:
+        case Unreachable():
             return f"start a cluster with {command_hint('up')}, or give --endpoints or $RAFTKV_ENDPOINTS"
-        case "MemberDied" | "NotABackup":
-            return ""  # the patterns below would match old errors in the quoted log or download
-        case "ExportNotBackup":
-            file = quote(getattr(error, "path", "FILE"))
-            return f"to write its keys to a running cluster: {command_hint(f'import {file}')}"
-        case "LeaseNotFound":
+        case NoAnswer():
+            return _with_commands("raise --command-timeout, or see if the member is busy or paused:{status}")
+        case OutcomeUnknown():
+            return (
+                "check whether the write took effect before you retry it: "
+                "read the affected keys, or list the members, users or leases"
+            )
+        case CatchingUp():
+            return _NEEDS_MAJORITY
+        case KeyNotFound():
+            return "--ignore-value and --ignore-lease need an existing key"
+        case LeaseNotFound():
             return f"it expired, was revoked or never existed; {command_hint('lease list')} lists the leases"
-        case name if name in _ADVICE_BY_TYPE:
-            return _with_commands(_ADVICE_BY_TYPE[name])
-        case "Compacted":
-            oldest = getattr(error, "revision", 0)
+        case Compacted(revision=oldest):
             return f"the oldest available revision is {oldest}" if oldest else "use a newer revision"
+    return ""
+
+
+def _for_message(error: Exception) -> str:
     text = str(error) if isinstance(error, RaftKvError) else ""
     found = (advice for pattern, advice in _ADVICE_BY_MESSAGE if re.search(pattern, text))
     return _with_commands(next(found, "")) or _for_member_that_is_not_serving(error)

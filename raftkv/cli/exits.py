@@ -47,7 +47,7 @@ _NO_QUORUM = r"no leader|timed out|leader changed|deadline exceeded|server stopp
 def exit_for(error: Exception) -> Exit:
     """Return the exit code for an error.
 
-    Exception classes are matched by name, because importing them all would slow down every subcommand.
+    Exception classes are matched by name, because one of them is the lab's, which the store does not import.
     """
     if type(error).__name__ == "Refused" and re.search(_NO_QUORUM, str(error)):
         return Exit.NO_LEADER

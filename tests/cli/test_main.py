@@ -9,6 +9,7 @@ import pytest
 
 import raftkv
 from raftkv import errors
+from raftkv.cli import advice
 from raftkv.cli.exits import Exit, exit_for
 from raftkv.cli.parser import build_parser
 from raftkv.client import LeaseNotFound, OutcomeUnknown, Refused
@@ -156,3 +157,17 @@ def test_error_is_printed_as_json_when_requested(command: Command) -> None:
 )
 def test_each_error_has_its_exit_code(error: Exception, code: int) -> None:
     assert exit_for(error) == code
+
+
+def test_advice_depends_on_an_errors_type_and_not_on_its_name() -> None:
+    subclass = type("WriteLost", (OutcomeUnknown,), {})
+    namesake = type("OutcomeUnknown", (errors.RaftKvError,), {})
+    assert "check whether the write took effect" in advice.advice_for(subclass("x"))
+    assert advice.advice_for(namesake("x")) == ""
+
+
+def test_a_missing_lease_is_not_blamed_on_the_clusters_state(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(advice, "_cluster_state", lambda *_: "n3 is down")
+    arguments = build_parser().parse_args(["lease", "revoke", "5"])
+    assert advice.local_advice(Refused(503, 14, "etcdserver: no leader"), arguments) == "n3 is down"
+    assert advice.local_advice(LeaseNotFound(404, 5, "x"), arguments) == ""
