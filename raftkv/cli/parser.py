@@ -137,7 +137,7 @@ def build_parser(*words: str, as_json: bool = False) -> Parser:
         lab.add_subcommands(subparsers)
     elif first in _LOCAL.names + _FAULTS.names + _KUBE.names:
         cluster.add_subcommands(subparsers)
-    elif first in _TOOLS.names or (words and not first):  # --help and --version have no subcommand
+    elif first in _TOOLS.names or words in (("--help",), ("-h",), ("--version",)):
         _add_tools(subparsers)
     else:
         _add_all(subparsers)
