@@ -5,6 +5,7 @@
 # `./cluster.sh test` is not `raftkv test`. It runs raftkv's own tests:
 #   ./cluster.sh test --quick             lint, and the in-process tests of the store
 #   ./cluster.sh test                     all checks, and the default tests
+#   ./cluster.sh test --store             all checks, and the default tests of one part; also --lab or --course
 #   ./cluster.sh test --all               all checks and every kind of test
 #       --beyond-default                  with --all: leave out the default tests, if they have just passed
 #   ./cluster.sh test --long              the same, and the long tests
@@ -139,7 +140,7 @@ checks_and_tests() { # $1 is the level: --default, --all or --long; pytest gets 
     slowest=10
     if [ -n "${CI-}" ]; then slowest=50; fi
     # Every pytest worker imports all tests. Compile them once, on the core that the checks leave idle.
-    pytest "$1" --collect-only --quiet >"$venv/compile.log" 2>&1 &
+    pytest "$@" --collect-only --quiet >"$venv/compile.log" 2>&1 &
     compiling=$!
     trap 'kill "$compiling" 2>/dev/null || true' EXIT
     lint
@@ -183,6 +184,7 @@ if [ "${1-}" = test ]; then
     case "$*" in
         --quick) install quick; quick_tests ;;
         '') install default; checks_and_tests --default ;;
+        --store | --lab | --course) install default; checks_and_tests --default "$1" ;;
         --all | '--all --beyond-default' | --long) install test; checks_and_tests "$@" ;;
         *) install test; exec pytest "$@" ;;
     esac

@@ -11,8 +11,9 @@ import pytest
 from hypothesis import HealthCheck, find, settings, strategies
 
 from raftkv.platform import usable_cores
-from tests import examples, guardian, isolation, levels, libraries, programs
+from tests import examples, guardian, isolation, levels, libraries, parts, programs
 from tests.levels import TESTS, Level
+from tests.parts import Part
 from tests.programs import SKIP_PREFIX, how_to_install
 
 if "CI" not in os.environ:  # in CI, Hypothesis does this by itself
@@ -67,6 +68,9 @@ def pytest_addoption(parser):
         (Level.LONG, "add the tests marked long, and try many more seeds"),
     ):
         parser.addoption(level.option, action="store_true", help=text)
+    for part in Part:
+        text = f"run only the tests of the {part}"
+        parser.addoption(part.option, action="append_const", const=part, dest="parts", help=text)
     parser.addoption("--beyond-default", action="store_true", help="leave out the tests of --default")
     parser.addoption("--eager-tasks", action="store_true", help="use eager tasks in tests/client")
 
@@ -97,6 +101,8 @@ def pytest_collection():
 
 
 def pytest_ignore_collect(collection_path, config):
+    if (chosen := config.getoption("parts")) and not parts.has_tests(chosen, collection_path):
+        return True
     return None if levels.collects(levels.level_of(config), collection_path) else True
 
 

@@ -95,6 +95,21 @@ def test_the_default_tests_are_collected_without_the_optional_libraries():
     assert code == 0 and "pip install -e '.[dev]'" in output, output[-3000:]
 
 
+@pytest.mark.parametrize(
+    ("option", "expected"),
+    [
+        ("--store", ["lab/test_user_classes.py", "raft/test_log.py"]),
+        ("--lab", ["lab/test_ddmin.py"]),
+        ("--course", ["classroom/test_verdict.py"]),
+    ],
+)
+def test_a_part_selects_only_its_own_tests(option, expected):
+    files = ("test_log.py", "test_user_classes.py", "test_ddmin.py", "test_verdict.py", "test_tidy.py")
+    only = ("-o", f"python_files={' '.join(files)}", "--confcutdir=tests", "-p", "no:cacheprovider")
+    code, output = run_pytest(ROOT, option, *only, "--collect-only", "-qq")
+    assert (code, re.findall(r"^tests/(\S+): \d+$", output, re.M)) == (0, expected), output
+
+
 def test_the_settings_of_a_cluster_do_not_reach_the_tests(run):
     names = ("ETCD_NAME", "ETCDCTL_USER", "RAFTKV_PORTS", "RAFTKV_TEST_ETCD")
     source = f"""

@@ -1,4 +1,4 @@
-"""A member with the lab's options: ``--chaos``, ``--core``, ``--check-rules`` and ``--record-core``."""
+"""A member with the options for testing: ``--chaos``, ``--core``, ``--check-rules`` and ``--record-core``."""
 
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -35,12 +35,12 @@ RECORD_BUFFER_BYTES: Final = 256 * 1024
 
 
 async def build(config: Config, log: EventLog) -> main.Server:
-    """Build a member like ``server.main.build``, honouring the lab's options."""
+    """Build a member like ``server.main.build``, honouring the options for testing."""
     return await main.build(config, log, hooks_for(config))
 
 
 def run(config: Config) -> int:
-    """Run a member like ``server.main.run``, honouring the lab's options."""
+    """Run a member like ``server.main.run``, honouring the options for testing."""
     return main.run(config, hooks_for(config))
 
 

@@ -1,10 +1,12 @@
-"""The guide's excerpts, reading path and package tree match the repository."""
+"""The guide's excerpts, reading path, sizes and package tree match the repository."""
 
 import re
 
 import pytest
 
 from tests.docs.excerpts import EXCERPT, GUIDE, PAGES, ROOT, excerpt, filled
+from tests.parts import Part, part_of_source
+from tests.source import SOURCES
 
 OVERVIEW = GUIDE / "overview.md"
 WITH_EXCERPTS = [path for path in PAGES if path.stem not in ("overview", "design", "voting")]
@@ -49,6 +51,13 @@ def test_reading_path_links_to_the_files_that_it_names():
 def test_tree_lists_every_package(indent, package):
     listed = re.findall(rf"^ {{{indent}}}(\w+)/ ", OVERVIEW.read_text(encoding="utf-8"), re.M)
     assert sorted(listed) == sorted(path.parent.name for path in (ROOT / package).glob("*/__init__.py"))
+
+
+@pytest.mark.parametrize("part", Part)
+def test_size_of_each_part_is_about_right(part):
+    stated = re.search(rf"^\| the {part} \| ([\d,]+) \|", OVERVIEW.read_text(encoding="utf-8"), re.M)[1]
+    lines = sum(path.read_bytes().count(b"\n") for path in SOURCES if part_of_source(path) is part)
+    assert int(stated.replace(",", "")) == pytest.approx(lines, rel=0.05)
 
 
 def test_methods_in_the_tables_of_the_consensus_page_exist():
