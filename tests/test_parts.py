@@ -1,5 +1,6 @@
 """The store runs without the lab and the course, and each part's tests can be selected."""
 
+import fnmatch
 import shutil
 import subprocess
 import sys
@@ -14,14 +15,16 @@ from tests.parts import TEST_PREFIXES, Part, part_of_source
 from tests.source import PACKAGE
 
 
-def outside_the_store(directory, names):
-    return [name for name in names if part_of_source(Path(directory, name)) is not Part.STORE]
+def left_out(directory, names):
+    """Return the files of the other parts, and the bytecode that another process is writing right now."""
+    others = [name for name in names if part_of_source(Path(directory, name)) is not Part.STORE]
+    return others + fnmatch.filter(names, "*.pyc.*")
 
 
 @pytest.fixture
 def store(tmp_path, monkeypatch):
     """The command, from a copy of the package that has only the store. Members use that copy too."""
-    copy = shutil.copytree(PACKAGE, tmp_path / "site" / "raftkv", ignore=outside_the_store)
+    copy = shutil.copytree(PACKAGE, tmp_path / "site" / "raftkv", ignore=left_out)
     monkeypatch.setenv("PYTHONPATH", str(copy.parent))
     command = Command(tmp_path)
     yield command
