@@ -45,7 +45,7 @@ def save(arguments: argparse.Namespace) -> int:
 
 
 def _convert(path: Path, wanted: str) -> None:
-    """Convert a backup in place. Data directories and members of release 0.1 give only raftkv's format."""
+    """Convert a backup in place. A data directory gives only raftkv's format."""
     if wanted != "etcd":
         raise ConfigError(
             "--format raftkv: the server is an etcd, which sends only its own format. "

@@ -135,8 +135,7 @@ def _cell(log: MemberLog, index: int, names: Mapping[str, str]) -> Cell:
     entry = log.entries.get(index)
     if entry is None:
         return Cell(SNAPSHOT if index < log.first_index else "")
-    # A no-op has no text, and a member of release 0.7 sends none.
-    text = escape_controls(entry.get("text") or entry.get("command") or entry["kind"])
+    text = escape_controls(entry.get("text") or entry["kind"])  # a no-op has no text
     if entry.get("command") in INTERNAL_COMMANDS:
         text = INTERNAL
     elif text.rstrip().endswith("?"):  # a value must not look like the mark

@@ -80,7 +80,6 @@ def test_a_record_counts_before_it_is_applied(cluster):
     node._core._status = node.status()._replace(applied_index=1)
     assert node.peer_gate.check_storage(2, recorded) == ""
     assert "another data directory" in node.peer_gate.check_storage(2, recorded + 1)
-    assert "another data directory" in node.peer_gate.check_storage(2, 0), "an older release presents none"
 
 
 def test_a_new_member_is_recorded_and_a_removed_one_is_dropped(cluster):
