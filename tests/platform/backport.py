@@ -15,6 +15,7 @@ def rewrite(directory):
     shutil.copy(__file__, directory)
     for file in (directory / "raftkv").rglob("*.py"):
         source = re.sub(r"(version_info [<>=]+ \(3), 15\)", r"\1, 14)", file.read_text(encoding="utf-8"))
+        source = source.replace('sys.set_lazy_imports("normal")', "pass")  # 3.14 has no other mode
         listed = re.search(r"^__lazy_modules__ = (\[.*?\])", source, re.M | re.S)
         lazy_modules = ast.literal_eval(listed[1]) if listed else []
         lines = source.split("\n")
