@@ -64,7 +64,6 @@ def test_no_command_reaches_the_cluster_that_took_the_ports(mine, theirs, one_po
     for line in (
         "del thesis",
         "del thesis --endpoints n1",
-        "log",
         "get thesis",
         "watch thesis",
         "lock l",
@@ -78,6 +77,8 @@ def test_no_command_reaches_the_cluster_that_took_the_ports(mine, theirs, one_po
         assert f"your local cluster in {theirs.root}" in done.stderr, line
     for line in ("endpoint health", "endpoint status", "defrag", "leader", "snapshot take n1", "doctor"):
         assert mine(*line.split()).returncode != Exit.OK, line
+    log = must(mine, "log")
+    assert "n1 on disk" in log and "thesis" not in log
     assert f"the cluster in {mine.root} is stopped" in mine("del", "thesis").stderr
     assert f"--endpoints {url}" in mine("get", "thesis").stderr
     with started_by_hand(mine, free_ports(2)):
