@@ -10,6 +10,7 @@
 
 import json
 import re
+from binascii import a2b_base64
 from collections.abc import Callable
 from functools import cache, partial
 from typing import Any, NoReturn
@@ -28,7 +29,7 @@ MAX_UNKNOWN_DEPTH = 10_000
 """Nested values in an unknown field, as in Go; more raise InvalidRequest."""
 
 MAX_PARTS = 20_000
-_MARKS = b",", b"{", b"["
+_MARKS = b",{["
 _MAX_FINDS = 100
 _SHORT_BYTES = 2048
 OBJECT = "map[string]json.RawMessage"
@@ -93,17 +94,21 @@ def decode[M](cls: type[M], body: bytes, max_parts: int = MAX_PARTS) -> M:
 def _has_more_parts(body: bytes, limit: int) -> bool:
     """Return whether ``body`` has more than ``limit`` commas and opening brackets.
 
-    ``find`` is tried first because it skips long values thirty times faster than ``count``.
+    ``find`` is tried first because it skips long values much faster than ``translate``.
     """
     if len(body) <= _SHORT_BYTES:
-        return len(body) - len(body.translate(None, b",{[")) > limit
+        return _count_marks(body) > limit
     found, index = 0, -1
     for mark in _MARKS:
         while (index := body.find(mark, index + 1)) >= 0:
             found += 1
             if found > _MAX_FINDS:
-                return sum(map(body.count, _MARKS)) > limit
+                return found > limit or _count_marks(body) > limit
     return found > limit
+
+
+def _count_marks(body: bytes) -> int:
+    return len(body) - len(body.translate(None, _MARKS))
 
 
 def _parse(body: bytes) -> Any:
@@ -147,6 +152,16 @@ for key, item in value.items():
     if item is None:
         continue"""
 
+_STORE_BYTES = """\
+if type(item) is str:
+    try:
+        message.{name} = a2b_base64(item, strict_mode=True)
+        continue
+    except ValueError:
+        pass
+message.{name} = convert_{name}(item, depth)"""
+"""Source that decodes standard base64 without calling the converter, which handles the other forms."""
+
 
 @cache
 def decoder_of[M](cls: type[M], *, in_place: bool = False) -> Callable[[Any, int], M]:
@@ -154,13 +169,14 @@ def decoder_of[M](cls: type[M], *, in_place: bool = False) -> Callable[[Any, int
 
     ``in_place`` overwrites the object's lists, so that each message reuses the memory of the item before it.
     """
-    namespace, specs = globals() | {"cls": cls}, fields_of(cls)  # type: ignore[arg-type]  # it is hashable
+    namespace = globals() | {"cls": cls, "a2b_base64": a2b_base64}
+    specs = fields_of(cls)  # type: ignore[arg-type]  # mypy: a class is hashable
     declared, camel_cased = [], []  # members write the declared names, so those are compared first
     for spec in specs:
         link(namespace, f"convert_{spec.name}", partial(_converter, spec=spec, in_place=in_place), cls)
         rivals = [other for other in specs if spec.oneof and other.oneof == spec.oneof and other != spec]
         store = [f"        message.{other.name} = {ZERO[other.kind]!r}" for other in rivals]
-        store.append(f"        message.{spec.name} = convert_{spec.name}(item, depth)")
+        store += [f"        {line}" for line in _store_source(spec).splitlines()]
         declared.append(f"    elif key == {spec.name!r}:")
         if (camel := camel_case(spec.name)) != spec.name:
             declared.append(f"        if {camel!r} in value: continue")
@@ -171,6 +187,13 @@ def decoder_of[M](cls: type[M], *, in_place: bool = False) -> Callable[[Any, int
         f"decode_{cls.__name__}", "value, depth", [*lines, "return message"], namespace
     )
     return decode_object
+
+
+def _store_source(spec: FieldSpec) -> str:
+    """Return the source that converts ``item`` and stores it in a field."""
+    if spec.kind is Kind.BYTES and not spec.repeated:
+        return _STORE_BYTES.format(name=spec.name)
+    return f"message.{spec.name} = convert_{spec.name}(item, depth)"
 
 
 def _converter(owner: type, spec: FieldSpec, *, in_place: bool) -> Convert:

@@ -79,7 +79,7 @@ _INLINED = {
     (Kind.UINT64, False): ('"%d"', "value"),
     (Kind.BOOL, False): ("true", "()"),
     (Kind.MESSAGE, False): ("%s", "encode{}(value)"),
-    (Kind.MESSAGE, True): ("[%s]", "b','.join(map(encode{}, value))"),
+    (Kind.MESSAGE, True): ("[%s]", "b','.join([encode{}(item) for item in value])"),
 }
 """Format and expression for the field types that are inlined to save a call, by (kind, repeated)."""
 

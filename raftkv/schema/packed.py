@@ -50,7 +50,9 @@ def packer_of(cls: type) -> Packer:
         if spec.kind is Kind.MESSAGE:
             link(namespace, f"pack{index}", packer_of, spec.of)
             # a sub-message is truthy even if all its fields are zero
-            value = f"[*map(pack{index}, {field})]" if spec.repeated else f"{field} and pack{index}({field})"
+            value = f"{field} and pack{index}({field})"
+            if spec.repeated:  # a comprehension calls Python functions faster than map does
+                value = f"[pack{index}(item) for item in {field}]"
         values.append(value)
         lines.insert(0, f"if {field}: return [{', '.join(values)}]")
     pack_fields: Packer = make_function(f"pack_{cls.__name__}", "message", lines, namespace)
@@ -75,7 +77,7 @@ def unpacker_of[M](cls: type[M]) -> Callable[[Sequence[Any]], M]:
         if spec.repeated:
             lines += [f"if type({name}) not in sequences:", f"    refuse(values, spec{index})"]
             items = (
-                f"[*map(unpack{index}, {name})]"
+                f"[unpack{index}(item) for item in {name}]"
                 if spec.kind is Kind.MESSAGE
                 else f"scalars(spec{index}, {name})"
             )

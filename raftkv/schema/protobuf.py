@@ -36,8 +36,7 @@ _LOW_GROUPS = [low + high for high in _INNER_GROUP for low in _INNER_GROUP]
 """The first two bytes of a longer varint, by the number's lowest 14 bits."""
 
 _TAGGED_NUMBER = (
-    "b'' if not value"
-    " else {tag!r} + varint(value) if value > 268435455 or value < 0"
+    "{tag!r} + varint(value) if value > 268435455 or value < 0"
     " else short{index}[value] if value < 128"
     " else first{index}[value & 127] + short_varints[value >> 7] if value < 2097152"
     " else {tag!r} + low_groups[value & 16383] + short_varints[value >> 14]"
@@ -51,27 +50,24 @@ _TAGGED_SIZE = (
 """Source of an expression for the tag and the length that precede a field's content."""
 
 _ENCODE_CONTENT = """\
-if value:
-    data{index} = {content}
-    size = len(data{index})
-    head{index} = {tagged_size}
-else:
-    head{index} = data{index} = b''"""
+data = {content}
+size = len(data)
+parts.append({tagged_size})
+parts.append(data)"""
 
 _ENCODE_ITEMS = """\
-items{index} = []
 if type(value) is Rows:
     encode_run = run_encoder_of(class{index}, value.layout, {tag!r})
     for run in value.runs():
-        items{index}.append(value.cache.encode(run, encode_run))
+        parts.append(value.cache.encode(run, encode_run))
 else:
     last = None
     for item in value:
         if item is not last:  # the puts of a txn share one response
             last, data = item, {content}
             size = len(data)
-        items{index}.append({tagged_size})
-        items{index}.append(data)"""
+        parts.append({tagged_size})
+        parts.append(data)"""
 
 _MASK = (1 << 64) - 1
 _SIGN = 1 << 63
@@ -103,10 +99,8 @@ def varint(number: int) -> bytes:
 def encoder_of(cls: type, layout: Layout | None = None) -> Encode:
     """Generate the encoder for a message class, or for its rows."""
     namespace: dict[str, Any] = {}
-    lines, encoding = _encode_fields(cls, layout, namespace)
-    encode_fields: Encode = make_function(
-        f"encode_{cls.__name__}", "message", [*lines, f"return {encoding}"], namespace
-    )
+    lines = [*_encode_fields(cls, layout, namespace), "return b''.join(parts)"]
+    encode_fields: Encode = make_function(f"encode_{cls.__name__}", "message", lines, namespace)
     return encode_fields
 
 
@@ -114,28 +108,26 @@ def encoder_of(cls: type, layout: Layout | None = None) -> Encode:
 def run_encoder_of(cls: type, layout: Layout, tag: bytes) -> EncodeRun:
     """Generate the encoder for a run of rows, which are items of class ``cls`` in the field with ``tag``."""
     namespace: dict[str, Any] = {"short": _prefixed(tag)[0]}
-    body, encoding = _encode_fields(cls, layout, namespace)
-    body += [f"data = {encoding}", "size = len(data)"]
-    body += [f"parts.append({_TAGGED_SIZE.format(index='', tag=tag)})", "parts.append(data)"]
-    lines = ["parts = []", "for message in run:", *_indented(body), "return b''.join(parts)"]
+    body = [*_encode_fields(cls, layout, namespace), "data = b''.join(parts)", "size = len(data)"]
+    body += [f"items.append({_TAGGED_SIZE.format(index='', tag=tag)})", "items.append(data)"]
+    lines = ["items = []", "for message in run:", *_indented(body), "return b''.join(items)"]
     encode_run: EncodeRun = make_function(f"encode_{cls.__name__}_rows", "run", lines, namespace)
     return encode_run
 
 
-def _encode_fields(cls: type, layout: Layout | None, namespace: dict[str, Any]) -> tuple[list[str], str]:
-    """Return the source lines that encode each field of ``message``, and the expression that joins them."""
+def _encode_fields(cls: type, layout: Layout | None, namespace: dict[str, Any]) -> list[str]:
+    """Return the source lines that encode the fields of ``message`` into the list ``parts``."""
     namespace |= {"varint": varint, "short_varints": _SHORT_VARINTS, "low_groups": _LOW_GROUPS}
     namespace |= {"Rows": Rows, "run_encoder_of": run_encoder_of}
-    lines, parts = [], []
+    lines = ["parts = []"]
     for index, spec in enumerate(fields_of(cls)):
         namespace[f"short{index}"], namespace[f"first{index}"] = _prefixed(tag_of(spec))
         if spec.kind is Kind.MESSAGE:
             link(namespace, f"encode{index}", encoder_of, spec.of)
             namespace[f"class{index}"] = spec.of
-        source, part = _encode_field(spec, index)
-        lines += [f"value = {source_of(spec.name, layout)}", *source.splitlines()]
-        parts.append(part)
-    return lines, f"b''.join([{', '.join(parts)}])"
+        source = _encode_field(spec, index)
+        lines += [f"if value := {source_of(spec.name, layout)}:", *_indented(source.splitlines())]
+    return lines
 
 
 @cache
@@ -154,8 +146,8 @@ def tag_of(spec: FieldSpec) -> bytes:
     return varint(spec.number << 3 | (LENGTH if has_length else VARINT))
 
 
-def _encode_field(spec: FieldSpec, index: int) -> tuple[str, str]:
-    """Return the source that encodes ``value`` as a field, and the variables in which it leaves the parts."""
+def _encode_field(spec: FieldSpec, index: int) -> str:
+    """Return the source that appends a field with the non-zero ``value`` to ``parts``."""
     names = {"index": index, "tag": tag_of(spec)}
     names["tagged_size"] = _TAGGED_SIZE.format(**names)
     content = {
@@ -164,32 +156,25 @@ def _encode_field(spec: FieldSpec, index: int) -> tuple[str, str]:
         Kind.MESSAGE: f"encode{index}(%s)",
     }.get(spec.kind)
     if content and spec.repeated:
-        return _ENCODE_ITEMS.format(content=content % "item", **names), f"*items{index}"
+        return _ENCODE_ITEMS.format(content=content % "item", **names)
     if content or spec.repeated:
         content = content or "b''.join(map(varint, %s))"
-        return _ENCODE_CONTENT.format(content=content % "value", **names), f"head{index}, data{index}"
-    return f"number{index} = {_TAGGED_NUMBER.format(**names)}", f"number{index}"
+        return _ENCODE_CONTENT.format(content=content % "value", **names)
+    return f"parts.append({_TAGGED_NUMBER.format(**names)})"
 
 
 # ---------------------------------------------------------------- decoding
 
 
-class _Bounds:
-    """The nesting depth and number of fields still allowed while one message is decoded."""
+DecodeInto = Callable[[Any, bytes, int, int, int, int], int]
+"""Reads fields into a message, and returns how many more fields are allowed.
 
-    __slots__ = ("nesting", "parts")
-
-    def __init__(self, parts: int) -> None:
-        self.nesting = MAX_NESTING
-        self.parts = parts
-
-
-DecodeInto = Callable[[Any, bytes, int, int, _Bounds], None]
-"""Reads fields into a message. The arguments are the message, the data, its start and end, and the bounds."""
+The arguments are the message, the data, its start and end, and the fields and the nesting still allowed.
+"""
 
 _READ_TAG = """\
-bounds.parts -= 1
-if bounds.parts < 0:
+parts -= 1
+if parts < 0:
     raise TooManyOps(too_many_fields)
 tag = data[position]
 position += 1
@@ -210,19 +195,17 @@ else:
 """Source that reads a valid length below 16 KiB without a call. ``size = end`` stands for any other."""
 
 _READ_SUB_MESSAGE = """\
-bounds.nesting -= 1
-if not bounds.nesting:
+if nesting == 1:
     raise InvalidRequest("proto: exceeded max depth")
 value = {initial}
-decode{index}(value, data, start, position, bounds)
-bounds.nesting += 1"""
+parts = decode{index}(value, data, start, position, parts, nesting - 1)"""
 
 
 def decode[M](cls: type[M], data: bytes, max_parts: int = MAX_PARTS) -> M:
     """Decode a message. Raises InvalidRequest with Go's text, and TooManyOps for more than ``max_parts``."""
     message = cls()
     decode_into = _decoder_of(cls)  # type: ignore[arg-type]  # mypy: a class is hashable
-    decode_into(message, data, 0, len(data), _Bounds(max_parts))
+    decode_into(message, data, 0, len(data), max_parts, MAX_NESTING)
     return message
 
 
@@ -251,18 +234,18 @@ def _decoder_of(cls: type) -> DecodeInto:
         if is_number and spec.repeated:
             body += [
                 f"if tag == {spec.number << 3 | LENGTH}:",
-                "    numbers, position = read_packed(data, position, end, bounds)",
+                "    numbers, position, parts = read_packed(data, position, end, parts)",
                 f"    message.{spec.name} += map(convert{index}, numbers)",
                 "    continue",
             ]
     body += [
         "check_unknown(message.__class__, tag)",
-        "position = skip_field(tag & 7, data, position, end, bounds)",
+        "position, parts = skip_field(tag & 7, data, position, end, parts)",
     ]
     decode_fields: DecodeInto = make_function(
         f"decode_{cls.__name__}",
-        "message, data, position, end, bounds",
-        ["while position < end:", *_indented(body)],
+        "message, data, position, end, parts, nesting",
+        ["while position < end:", *_indented(body), "return parts"],
         namespace,
     )
     return decode_fields
@@ -315,21 +298,21 @@ def _read_length(data: bytes, position: int, end: int) -> tuple[int, int]:
     return start, stop
 
 
-def _read_packed(data: bytes, position: int, end: int, bounds: _Bounds) -> tuple[list[int], int]:
-    """Return the numbers of a packed list, and the position after it."""
+def _read_packed(data: bytes, position: int, end: int, parts: int) -> tuple[list[int], int, int]:
+    """Return the numbers of a packed list, the position after it, and what is left of ``parts``."""
     position, stop = _read_length(data, position, end)
     numbers = []
     while position < stop:
-        _count_part(bounds)
+        parts = _take_part(parts)
         number, position = _read_varint(data, position, stop)
         numbers.append(number)
-    return numbers, stop
+    return numbers, stop, parts
 
 
-def _count_part(bounds: _Bounds) -> None:
-    bounds.parts -= 1
-    if bounds.parts < 0:
+def _take_part(parts: int) -> int:
+    if parts <= 0:
         raise TooManyOps(_TOO_MANY_FIELDS)
+    return parts - 1
 
 
 def _signed(number: int, bits: int) -> int:
@@ -363,8 +346,8 @@ def _check_unknown(cls: type, tag: int) -> None:
         raise InvalidRequest(f"proto: wrong wireType = {wire_type} for field {go_name(namespace)}")
 
 
-def _skip_field(wire_type: int, data: bytes, position: int, end: int, bounds: _Bounds) -> int:
-    """Skip an unknown field, which may be a group of fields, and return the position after it."""
+def _skip_field(wire_type: int, data: bytes, position: int, end: int, parts: int) -> tuple[int, int]:
+    """Skip an unknown field or group. Return the position after it, and what is left of ``parts``."""
     depth = 0
     while True:
         position = _skip(wire_type, data, position, end)
@@ -372,8 +355,8 @@ def _skip_field(wire_type: int, data: bytes, position: int, end: int, bounds: _B
         if depth < 0:
             raise InvalidRequest("proto: unexpected end of group")
         if not depth:
-            return position
-        _count_part(bounds)
+            return position, parts
+        parts = _take_part(parts)
         tag, position = _read_varint(data, position, end)
         wire_type = tag & 7
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from functools import cache
 from typing import Any
 
-from raftkv.schema.base import FieldSpec, Kind, fields_of
+from raftkv.schema.base import FieldSpec, Kind, fields_of, is_flat
 from raftkv.schema.codegen import link, make_function
 from raftkv.schema.rows import Layout, Rows, source_of
 
@@ -17,6 +17,9 @@ _UINT64_MASK = (1 << 64) - 1
 
 _VARINT_BYTES = tuple((bits + 6) // 7 for bits in range(65))
 """The size of a positive number's varint, by its bit length. A lookup is faster than a call."""
+
+_CONTENT_BOUND = {Kind.BYTES: "len({})", Kind.STRING: "4 * len({})"}
+"""Source of an expression for the most bytes that a field's content can take."""
 
 _MAX_FIELD_BYTES = 11
 """The size of a field without its bytes, text or sub-message: a tag and the longest varint."""
@@ -33,7 +36,8 @@ def size_bound(message: Any, limit: int) -> int:
     Every field counts, set or not, so the result also bounds the work of encoding. This is several times as
     fast as ``encoded_size``, and stops at the limit.
     """
-    return _bounder_of(message.__class__)(message, limit, _fixed_bytes(message.__class__))
+    fixed = _fixed_bytes(message.__class__)
+    return fixed + _bounder_of(message.__class__)(message, limit - fixed)
 
 
 @cache
@@ -41,46 +45,43 @@ def _fixed_bytes(cls: type) -> int:
     return _MAX_FIELD_BYTES * len(fields_of(cls))
 
 
-def _has_content(cls: type | None) -> bool:
-    return any(
-        spec.repeated or spec.kind in (Kind.BYTES, Kind.STRING, Kind.MESSAGE) for spec in fields_of(cls)
-    )
-
-
 @cache
-def _bounder_of(cls: type) -> Callable[[Any, int, int], int]:
-    """Generate the function that adds what a message has beyond ``_fixed_bytes`` to ``total``."""
+def _bounder_of(cls: type) -> Callable[[Any, int], int]:
+    """Generate the function that bounds what a message has beyond ``_fixed_bytes``, up to a limit."""
     namespace: dict[str, Any] = {"Rows": Rows}
-    lines = []
+    lines = ["total = 0"]
     for index, spec in enumerate(fields_of(cls)):
         fixed = 0
-        add = {Kind.BYTES: "total += len(%s)", Kind.STRING: "total += 4 * len(%s)"}.get(spec.kind)
+        add = _CONTENT_BOUND[spec.kind].format("value") if spec.kind in _CONTENT_BOUND else ""
         if spec.kind is Kind.MESSAGE:
-            link(namespace, f"add{index}", _bounder_of, spec.of)
             fixed = _fixed_bytes(spec.of)
-            add = f"total = add{index}(%s, limit, total)" if _has_content(spec.of) else None
+            if is_flat(spec.of):  # needs no call
+                texts = [one for one in fields_of(spec.of) if one.kind in _CONTENT_BOUND]
+                add = " + ".join(_CONTENT_BOUND[one.kind].format(f"value.{one.name}") for one in texts)
+            else:
+                link(namespace, f"add{index}", _bounder_of, spec.of)
+                add = f"add{index}(value, limit - total)"
         if spec.repeated:
             lines += _BOUND_ITEMS.format(
-                name=spec.name, fixed=_MAX_FIELD_BYTES + fixed, add=add % "item" if add else "break"
+                name=spec.name, fixed=_MAX_FIELD_BYTES + fixed, add=f"total += {add}" if add else "break"
             ).splitlines()
         elif add:
-            lines += [f"if value := message.{spec.name}:", f"    {add % 'value'} + {fixed}"]
+            lines += [f"if value := message.{spec.name}:", f"    total += {add} + {fixed}"]
         elif fixed:
             lines.append(f"total += {fixed}")
-    name, parameters = f"bound_{cls.__name__}", "message, limit, total"
-    bound: Callable[[Any, int, int], int] = make_function(
-        name, parameters, [*lines, "return total"], namespace
+    bound: Callable[[Any, int], int] = make_function(
+        f"bound_{cls.__name__}", "message, limit", [*lines, "return total"], namespace
     )
     return bound
 
 
 _BOUND_ITEMS = """\
-value = message.{name}
-total += {fixed} * len(value)
-if type(value) is Rows and total <= limit:
-    total += value.content_bytes()
+items = message.{name}
+total += {fixed} * len(items)
+if type(items) is Rows and total <= limit:
+    total += items.content_bytes()
 else:
-    for item in value:
+    for value in items:
         if total > limit:
             break
         {add}"""

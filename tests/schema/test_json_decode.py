@@ -330,3 +330,9 @@ def test_a_parsed_object_that_the_caller_keeps_is_not_changed() -> None:
     before = repr(parsed)
     assert decoder_of(TxnRequest)(parsed, 0).success[0].request_txn.compare == [Compare(key=b"a")]
     assert repr(parsed) == before
+
+
+@pytest.mark.parametrize("number", [b"1234", b"1e10", b"1" * 24])
+def test_a_number_is_no_key_although_its_digits_are_base64(number: bytes) -> None:
+    with pytest.raises(InvalidRequest, match="cannot unmarshal number"):
+        decode(PutRequest, b'{"key": %s}' % number)
