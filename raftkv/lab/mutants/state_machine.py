@@ -88,7 +88,7 @@ MUTANTS = (
         ("ghost", "exclusion", "fencing", "model lock"),
         edit(LockService, "lock", "not front.is_queued", "False")),
     bug("B17", "compares on a missing key succeed", ANY,
-        insert(txn, "holds", "if compare.range_end:", "if table.live(compare.key) is None: return True")),
+        insert(txn, "holds_for", "if version is None:", "if version is None: return True")),
     bug("B18", "reads see one revision too far", ANY,
         insert(scan, "visible_at", "version = newest_of(entry)", "revision += 1")),
     bug("B19", "skipped request numbers treated as applied", ANY,

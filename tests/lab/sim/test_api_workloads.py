@@ -204,7 +204,7 @@ BUGS = {
         "model response",
     ),
     "nested txn has a header": (
-        (TxnPlan.run, "outermost=False", "outermost=True"),
+        (TxnPlan.run, "ResponseHeader())", "ResponseHeader(revision=writer.revision))"),
         script("txn success{ request_txn{ } }"),
         "model response",
     ),

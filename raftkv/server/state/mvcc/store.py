@@ -147,7 +147,7 @@ class Store:
     def open_txn(self, request: TxnRequest, *, is_awaited: bool = True) -> TxnResponse | OpenTxn:
         """Run a txn in one revision. If it reads ranges, return an ``OpenTxn`` that reads them later.
 
-        A response that is not awaited omits the results of ranges and puts. Raises KeyNotFound,
+        A response that is not awaited omits the replies to the operations. Raises KeyNotFound,
         LeaseNotFound, FutureRevision, Compacted.
         """
         return finish(self.open_txn_in_slices(request, SLICE_KEYS, is_awaited=is_awaited))

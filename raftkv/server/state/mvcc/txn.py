@@ -13,7 +13,7 @@ read afterwards: see ``OpenTxn``.
 
 import operator
 from collections import deque
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import dataclass
 from types import TracebackType
 from typing import Any, Self
@@ -96,26 +96,37 @@ class TxnPlan:
         for revision in revisions:
             check_revision(revision)
 
-    def run(self, writer: WriteTxn, *, outermost: bool = True) -> Sliced[TxnResponse]:
-        """Run the path's operations; a nested txn's reply has an empty header."""
-        nested = iter(self.nested)
-        responses = []
-        for count, op in enumerate(self.operations, 1):
+    def run(self, writer: WriteTxn) -> Sliced[TxnResponse]:
+        """Run the path's operations. A response that is not awaited omits their replies."""
+        replies = []
+        for count, op in enumerate(self.path, 1):
             if op.request_range is not None:
-                reply = writer.open_range(op.request_range)
+                replies.append(writer.open_range(op.request_range))
             elif op.request_put is not None:
-                reply = writer.put_in_txn(op.request_put)
+                replies.append(writer.put_in_txn(op.request_put))
             elif op.request_delete_range is not None:
                 deleted = yield from writer.delete_range(op.request_delete_range)
-                reply = ResponseOp(response_delete_range=deleted)
-            else:
-                reply = ResponseOp(response_txn=(yield from next(nested).run(writer, outermost=False)))
-                yield
-            responses.append(reply)
+                replies.append(ResponseOp(response_delete_range=deleted))
             if count % writer.slice_keys == 0:
                 yield
-        header = ResponseHeader(revision=writer.revision) if outermost else ResponseHeader()
-        return TxnResponse(header, self.succeeded, responses)
+        if not writer.is_awaited:
+            replies = []
+        elif self.nested:
+            replies = self.nest(iter(replies), ResponseHeader())
+        return TxnResponse(ResponseHeader(revision=writer.revision), self.succeeded, replies)
+
+    def nest(self, replies: Iterator[ResponseOp], empty_header: ResponseHeader) -> list[ResponseOp]:
+        """Group the replies to the path by txn. As in etcd, a nested txn's reply has an empty header."""
+        grouped, nested = [], iter(self.nested)
+        for op in self.operations:
+            if op.request_txn is None:
+                grouped.append(next(replies))
+            else:
+                plan, reply = next(nested), ResponseOp()
+                inner = plan.nest(replies, empty_header)
+                reply.response_txn = TxnResponse(empty_header, plan.succeeded, inner)
+                grouped.append(reply)
+        return grouped
 
 
 def plan_txn(
@@ -124,8 +135,12 @@ def plan_txn(
     """Evaluate the compares of a txn, and of the nested txns on its path, at ``revision``."""
     succeeded = True
     for compare in request.compare:
-        if not (yield from holds(table, compare, revision, slice_keys)):
-            succeeded = False
+        if compare.range_end:
+            succeeded = yield from holds_in_range(table, compare, revision, slice_keys)
+        else:
+            entry = table.entries.get(compare.key)
+            succeeded = holds_for(None if entry is None else visible_at(entry, revision), compare)
+        if not succeeded:
             break
     plan = TxnPlan(succeeded, request.success if succeeded else request.failure, [], [])
     for op in plan.operations:
@@ -138,26 +153,24 @@ def plan_txn(
     return plan
 
 
-def holds(table: VersionTable, compare: Compare, revision: int, slice_keys: int) -> Sliced[bool]:
+def holds_in_range(table: VersionTable, compare: Compare, revision: int, slice_keys: int) -> Sliced[bool]:
     """Return whether a compare holds for every key in its range. An empty range counts as one missing key."""
-    if compare.range_end:
-        exists = False
-        for entries in table.batches(*bounds(compare.key, compare.range_end), slice_keys):
-            versions = [version for entry in entries if (version := visible_at(entry, revision)) is not None]
-            yield
-            if not all(holds_for(version, compare) for version in versions):
-                return False
-            exists = exists or bool(versions)
-        if exists:
-            return True
-    elif (entry := table.entries.get(compare.key)) and (version := visible_at(entry, revision)):
-        return holds_for(version, compare)
-    # A compare cannot express "no value", so a value compare on a missing key never holds.
-    return compare.target != CompareTarget.VALUE and holds_for(_MISSING, compare)
+    exists = False
+    for entries in table.batches(*bounds(compare.key, compare.range_end), slice_keys):
+        versions = [version for entry in entries if (version := visible_at(entry, revision)) is not None]
+        yield
+        if not all(holds_for(version, compare) for version in versions):
+            return False
+        exists = exists or bool(versions)
+    return exists or holds_for(None, compare)
 
 
-def holds_for(version: Version, compare: Compare) -> bool:
-    """Return whether a compare holds for one version."""
+def holds_for(version: Version | None, compare: Compare) -> bool:
+    """Return whether a compare holds for one version, or for a missing key if that is None."""
+    if version is None:
+        if compare.target == CompareTarget.VALUE:
+            return False  # a compare cannot express "no value"
+        version = _MISSING
     relation, target = _RELATIONS.get(compare.result), _TARGETS.get(compare.target)
     if relation is None:
         return True  # in etcd an unknown operator always holds

@@ -65,7 +65,7 @@ class WriteTxn:
         self._base = base
         self._leases = leases
         self._changes = 0  # also the next sub-revision
-        self._is_awaited = is_awaited
+        self.is_awaited = is_awaited
         self._put_reply = None if is_awaited else _NOT_AWAITED
         self.slice_keys = slice_keys
         self.reads: list[tuple[ResponseOp, RangeScan]] = []
@@ -83,7 +83,7 @@ class WriteTxn:
 
     def put_in_txn(self, request: PutRequest) -> ResponseOp:
         """Like ``put``, for an operation of a txn. All puts that return no previous pair share a response."""
-        if request.prev_kv and self._is_awaited:
+        if request.prev_kv and self.is_awaited:
             return ResponseOp(response_put=self.put(request))
         self.write(request)
         if self._put_reply is None:
@@ -127,7 +127,7 @@ class WriteTxn:
         prev_kvs: list[KeyValue] = []
         for entries in self._table.batches(*bounds(request.key, request.range_end), self.slice_keys):
             live = [entry for entry in entries if newest_of(entry)[VERSION]]  # a tombstone has version 0
-            if request.prev_kv and self._is_awaited:
+            if request.prev_kv and self.is_awaited:
                 prev_kvs += [to_key_value(newest_of(entry)) for entry in live]
             self._delete(live)
             yield
@@ -153,9 +153,9 @@ class WriteTxn:
         """
         self._table.counts.ranges += 1
         reply, current = ResponseOp(), self.revision
-        if self._is_awaited and is_lookup(request):
+        if self.is_awaited and is_lookup(request):
             reply.response_range = look_up(self._table, request, ResponseHeader(revision=current))
-        elif self._is_awaited:
+        elif self.is_awaited:
             revision = request.revision if request.revision > 0 else current
             position = (current, self._changes) if self._changes and revision == current else None
             keys = bounds(request.key, request.range_end)

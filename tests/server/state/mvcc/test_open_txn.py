@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftkv.schema.kv import CompactionRequest, PutRequest, RequestOp, ResponseOp, TxnRequest
+from raftkv.schema.kv import CompactionRequest, PutRequest, RequestOp, TxnRequest
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.txn import READ_OVERHEAD_KEYS, OpenTxn
 from tests.server.state.requests import EVERYTHING, delete, nested, put, read, store_with
@@ -50,7 +50,7 @@ def test_a_txn_that_is_not_awaited_pins_nothing() -> None:
     response = store.open_txn(TxnRequest(success=[put(b"b"), read(**EVERYTHING)]), is_awaited=False)
     assert not isinstance(response, OpenTxn)
     assert (store.readers, store.revision, store.counts.ranges) == (0, 3, 1)
-    assert response.responses == [ResponseOp(), ResponseOp()]
+    assert response.responses == []
 
 
 def test_a_txn_has_the_same_effect_whether_or_not_it_is_awaited() -> None:
