@@ -5,7 +5,10 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import NamedTuple
 
 from raftkv.errors import RaftKvError, TooManyCallBytes, TooManyOps, TooManyRequests, TooManyStreamBytes
+from raftkv.schema import protobuf
 from raftkv.schema.auth import AuthenticateRequest, AuthUserAddRequest, AuthUserChangePasswordRequest
+from raftkv.schema.base import Kind, message_class, repeated
+from raftkv.schema.kv import TxnRequest
 from raftkv.schema.methods import BLOCKING_REQUESTS
 from raftkv.schema.size import encoded_size
 from raftkv.server.config import Config
@@ -74,6 +77,9 @@ INLINE_DECODE_BYTES = 64 * 1024
 INLINE_DECODE_PARTS = 100
 """A request within both limits is decoded immediately, in 0.1 to 0.2 ms. A larger one is queued."""
 
+_MIN_PART_BYTES = 2  # a tag, and a value or a length
+_MIN_OPERATION_PARTS = 3  # the operation, its request and a key
+
 QUEUED_CALL_BYTES = 4096
 """Memory that a queued call uses in addition to its request."""
 
@@ -86,6 +92,31 @@ def decode_small[M](decode: Callable[[type[M], bytes, int], M], cls: type[M], da
         return decode(cls, data, INLINE_DECODE_PARTS)
     except RaftKvError:
         return None
+
+
+@message_class
+class _TxnOutline:
+    """A txn in protobuf whose compares and operations are left undecoded."""
+
+    compare: list[bytes] = repeated(1, Kind.BYTES)
+    success: list[bytes] = repeated(2, Kind.BYTES)
+    failure: list[bytes] = repeated(3, Kind.BYTES)
+
+
+def is_long_txn(cls: type, data: bytes) -> bool:
+    """Return whether a request in protobuf is a txn with too many operations for ``decode_small``.
+
+    That function would find out too, but nine times as slowly.
+    """
+    if cls is not TxnRequest or type(data) is not bytes:
+        return False
+    if not _MIN_PART_BYTES * INLINE_DECODE_PARTS < len(data) <= INLINE_DECODE_BYTES:
+        return False
+    try:
+        protobuf.decode(_TxnOutline, data, INLINE_DECODE_PARTS // _MIN_OPERATION_PARTS)
+    except RaftKvError as error:
+        return isinstance(error, TooManyOps)
+    return False
 
 
 class RequestDecoder:

@@ -12,7 +12,7 @@ from raftkv.schema.cluster import (
     MemberUpdateRequest,
 )
 from raftkv.schema.health import HealthCheckRequest
-from raftkv.schema.kv import CompactionRequest, RangeRequest
+from raftkv.schema.kv import CompactionRequest, RangeRequest, TxnRequest
 from raftkv.schema.lease import (
     LeaseGrantRequest,
     LeaseKeepAliveRequest,
@@ -30,7 +30,7 @@ from raftkv.schema.maintenance import (
     SnapshotRequest,
     StatusRequest,
 )
-from raftkv.schema.size import encoded_size, varint_size
+from raftkv.schema.size import encoded_size, size_bound, varint_size
 from raftkv.server.auth.principal import current_principal
 from raftkv.server.node.node import Node
 
@@ -109,6 +109,13 @@ def check_message(request: Any, max_request_bytes: int) -> int:
     if size > limit:
         raise MessageTooLarge(size, limit)
     return size
+
+
+def check_txn_message(request: TxnRequest, max_request_bytes: int) -> int:
+    """Like ``check_message``. For a txn far below the limit, return an upper bound, which is found faster."""
+    far_below = max_request_bytes // 2
+    size = size_bound(request, far_below)
+    return size if size <= far_below else check_message(request, max_request_bytes)
 
 
 def check_proposal(size: int, max_request_bytes: int) -> None:

@@ -36,7 +36,12 @@ from raftkv.schema.kv import (
 from raftkv.server.auth.principal import current_principal
 from raftkv.server.node.node import Node
 from raftkv.server.runtime.scheduler import SMALL_COST, Lane
-from raftkv.server.service.checks import MESSAGE_OVERHEAD_BYTES, check_message, check_proposal
+from raftkv.server.service.checks import (
+    MESSAGE_OVERHEAD_BYTES,
+    check_message,
+    check_proposal,
+    check_txn_message,
+)
 from raftkv.server.service.header import fill_header, new_header
 from raftkv.server.service.txn_cost import Cost, check_keys, estimate_cost
 from raftkv.server.service.watch import let_watchers_catch_up
@@ -160,7 +165,7 @@ class KvService:
 
         ``of_waiter`` marks the read that the member makes for the waiter of a lock or an election.
         """
-        size = check_message(request, self._max_request_bytes)
+        size = check_txn_message(request, self._max_request_bytes)
         if not self._node.quota.admits(request):
             await self._node.quota.refuse(request)
         summary = validate.check_txn(request, self._max_txn_ops)

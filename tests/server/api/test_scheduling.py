@@ -8,10 +8,12 @@ from contextlib import nullcontext
 
 import pytest
 from h2.events import StreamEnded
+from hypothesis import given
+from hypothesis import strategies as st
 
 from raftkv.errors import TooManyRequests
 from raftkv.schema import protobuf
-from raftkv.schema.kv import PutRequest, RequestOp, TxnRequest
+from raftkv.schema.kv import Compare, PutRequest, RequestOp, TxnRequest
 from raftkv.server import api
 from raftkv.server.api.decoding import (
     INLINE_DECODE_BYTES,
@@ -19,11 +21,14 @@ from raftkv.server.api.decoding import (
     QUEUED_CALL_BYTES,
     BodyBudget,
     RequestDecoder,
+    decode_small,
+    is_long_txn,
 )
 from raftkv.server.runtime.scheduler import Lane, Scheduler
 from tests.server.api.grpc import raw
 from tests.server.api.http.client import call
 from tests.server.service.fake_node import FakeNode
+from tests.server.state.requests import read
 
 TXN = [*raw.HEADERS[:2], (":path", "/etcdserverpb.KV/Txn"), *raw.HEADERS[3:]]
 PUT = b'{"key": "YQ=="}'
@@ -178,3 +183,14 @@ async def test_queued_requests_count_against_the_body_budget() -> None:
     held.give()
     await first
     assert budget.held == 0
+
+
+@given(st.lists(st.sampled_from(["compare", "success", "failure"]), min_size=25, max_size=45))
+def test_counting_the_operations_of_a_txn_decides_as_decoding_it_does(lists):
+    request = TxnRequest()
+    for name in lists:
+        item = Compare(key=b"some key", version=1) if name == "compare" else read(b"some key")
+        getattr(request, name).append(item)
+    data = protobuf.encode(request)
+    assert is_long_txn(TxnRequest, data) == (decode_small(protobuf.decode, TxnRequest, data) is None)
+    assert not is_long_txn(PutRequest, data)

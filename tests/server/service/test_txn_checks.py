@@ -10,8 +10,10 @@ from hypothesis import strategies as st
 
 from raftkv import errors
 from raftkv.schema.kv import Compare, RequestOp, TxnRequest
+from raftkv.schema.size import encoded_size, size_bound
 from raftkv.server.config import Config
 from raftkv.server.service import KvService
+from raftkv.server.service.checks import check_message, check_proposal, check_txn_message
 from raftkv.server.state.mvcc import validate
 from tests.examples import scaled
 from tests.server.service.fake_node import FakeNode
@@ -154,3 +156,20 @@ async def test_both_branches_decide_a_txns_cost_and_way(success, failure, cost, 
     await KvService(node).txn(TxnRequest([], success, failure))
     node.scheduler.admit.assert_called_once_with(cost, is_local=not barriers + proposals, of_waiter=False)
     assert (node.barriers, len(node.proposed)) == (barriers, proposals)
+
+
+def size_error(check, request, limit):
+    try:
+        check_proposal(check(request, limit), limit)
+    except errors.RaftKvError as error:
+        return type(error)
+    return None
+
+
+@given(txns_of(VALID_OPS), st.integers(0, 2000))
+@settings(max_examples=scaled(50))
+def test_the_size_bound_of_a_txn_decides_as_its_exact_size_does(request, value_bytes):
+    request.failure.append(put(b"z", bytes(value_bytes)))
+    for size in (encoded_size(request), size_bound(request, 10**9)):
+        for limit in (*range(size - 2, size + 20), 2 * size):
+            assert size_error(check_txn_message, request, limit) == size_error(check_message, request, limit)

@@ -20,7 +20,7 @@ from raftkv.schema.watch import WatchRequest
 from raftkv.server.api.batches import BatchedCall
 from raftkv.server.api.call_metrics import VERSION_HEADER, Call, is_overloaded
 from raftkv.server.api.call_options import CallOptions, address_of, check_deadline, options_of
-from raftkv.server.api.decoding import PARTS_PER_OPERATION, Budgets, RequestDecoder, decode_small
+from raftkv.server.api.decoding import PARTS_PER_OPERATION, Budgets, RequestDecoder, decode_small, is_long_txn
 from raftkv.server.api.grpc import replies
 from raftkv.server.api.grpc.long_responses import LongResponses
 from raftkv.server.api.grpc.message_reader import ENCODINGS, Compressed, MessageReader, decompress, prefix
@@ -124,7 +124,7 @@ class GrpcCalls:
     def _start_unary(self, route: Route[Any], receiver: UnaryCall, data: bytes | RaftKvError) -> Running:
         """Start a call: in the next batch if it is a small one, else in a task."""
         options = receiver.options
-        if route.is_batched and isinstance(data, bytes):
+        if route.is_batched and isinstance(data, bytes) and not is_long_txn(route.request, data):
             request = decode_small(protobuf.decode, route.request, data)
             if request is not None:
                 call = self._routes.calls.begin(route.counts, options.headers)
