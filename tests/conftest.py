@@ -29,7 +29,7 @@ PROCESSES = (
 )
 """Suites whose tests run clusters of real processes. At most every second worker runs these.
 
-They are assigned to those workers in turn. ``e2e`` and ``page`` take longest, so they must be neighbours.
+``page`` takes as long as all others together, so it has one of those workers. They take the rest in turn.
 """
 
 SPARE_WORKERS = 2
@@ -147,7 +147,9 @@ def group_of(item):
         return f"module {suite}.{item.path.stem}"
     if suite in PROCESSES:
         groups = max(1, int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")) // 2)
-        return f"processes {PROCESSES.index(suite) % groups}"
+        if suite == "page" and groups > 1:
+            return suite
+        return f"processes {PROCESSES.index(suite) % max(1, groups - 1)}"
     return suite if suite == "client" else None
 
 
