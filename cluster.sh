@@ -173,6 +173,12 @@ refuse_node_flags() { # pytest has none of these flags
     done
 }
 
+names_only_parts() { # also true without arguments
+    for word in "$@"; do
+        case $word in --store | --lab | --course) ;; *) return 1 ;; esac
+    done
+}
+
 if [ "${1-}" = test ]; then
     shift
     refuse_node_flags "$@"
@@ -181,10 +187,13 @@ if [ "${1-}" = test ]; then
     # The user's own modules, conftest.py and pytest.ini may be here too. tests/isolation.py does the rest.
     export PYTHONSAFEPATH=1 PYTEST_ADDOPTS="-c pyproject.toml --confcutdir=tests ${PYTEST_ADDOPTS-}"
     unset PYTHONOPTIMIZE
+    if names_only_parts "$@"; then
+        install default
+        checks_and_tests --default "$@"
+        exit
+    fi
     case "$*" in
         --quick) install quick; quick_tests ;;
-        '') install default; checks_and_tests --default ;;
-        --store | --lab | --course) install default; checks_and_tests --default "$1" ;;
         --all | '--all --beyond-default' | --long) install test; checks_and_tests "$@" ;;
         *) install test; exec pytest "$@" ;;
     esac

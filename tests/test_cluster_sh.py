@@ -47,11 +47,11 @@ class Machine:
         new.chmod(0o755)
         new.replace(self.home / name)
 
-    def run(self, pip_error="", venv_fails=""):
+    def run(self, pip_error="", venv_fails="", arguments=("version",)):
         (self.home / "calls").write_text("")
         variables = {"PATH": self.home, "HOME": self.home, "VENV": self.checkout / ".venv"}
         variables |= {"REAL_PYTHON": sys.executable, "PIP_ERROR": pip_error, "VENV_FAILS": venv_fails}
-        command = [self.checkout / "cluster.sh", "version"]
+        command = [self.checkout / "cluster.sh", *arguments]
         return subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
 
 
@@ -181,3 +181,11 @@ def test_a_failed_installation_names_its_cause(machine, error, needs_compiler):
     assert done.returncode == 1
     assert ("Install a compiler" in done.stderr) == needs_compiler
     assert ("package index" in done.stderr) != needs_compiler
+
+
+@pytest.mark.parametrize("parts", [[], ["--lab"], ["--store", "--course"]])
+def test_the_tests_of_parts_need_only_the_default_libraries(machine, parts):
+    machine.install("python3", 15)
+    machine.run(arguments=["test", *parts])
+    assert (machine.checkout / ".venv/.installed-default").exists()
+    assert not (machine.checkout / ".venv/.installed-test").exists()
