@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from functools import partial
-from itertools import groupby
+from itertools import count, groupby
 from random import Random
 
 from raftkv.lab.invariants.twists import twist_of
@@ -135,20 +135,22 @@ def shrink_schedule(
     """
     best = ShrunkSchedule(tuple(commands), result)
     begun = time.perf_counter()
-    attempts = 0
+    attempts = count(1)
 
-    def attempt(candidate: Script) -> Script | None:
-        """Run a candidate. If it fails the same check, keep and return the commands that it executed."""
-        nonlocal attempts
+    def begin_attempt() -> None:
+        """Report the progress, and count one more attempt. Raises LimitReached if none is left."""
         if best.runs >= limits.runs or time.perf_counter() - begun >= limits.seconds:
             raise LimitReached
         progress(best.runs, len(best.commands))
-        attempts += 1
-        best.runs = 1 + attempts // BATCH
-        found, executed = run_commands(candidate, make)
-        if found.check != result.check:
+        best.runs = 1 + next(attempts) // BATCH
+
+    def attempt(candidate: Script) -> Script | None:
+        """Run a candidate. If it fails the same check, keep and return the commands that it executed."""
+        begin_attempt()
+        outcome, executed = run_commands(candidate, make)
+        if outcome.check != result.check:
             return None
-        best.commands, best.result = tuple(executed), found
+        best.commands, best.result = tuple(executed), outcome
         return best.commands
 
     with suppress(LimitReached):
