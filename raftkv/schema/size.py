@@ -47,7 +47,7 @@ def _fixed_bytes(cls: type) -> int:
 
 @cache
 def _bounder_of(cls: type) -> Callable[[Any, int], int]:
-    """Generate the function that bounds what a message has beyond ``_fixed_bytes``, up to a limit."""
+    """Generate the function that bounds a message's size beyond ``_fixed_bytes``; see ``size_bound``."""
     namespace: dict[str, Any] = {"Rows": Rows}
     lines = ["total = 0"]
     for index, spec in enumerate(fields_of(cls)):

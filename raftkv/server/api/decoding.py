@@ -78,7 +78,7 @@ INLINE_DECODE_PARTS = 100
 """A request within both limits is decoded immediately, in 0.1 to 0.2 ms. A larger one is queued."""
 
 _MIN_PART_BYTES = 2  # a tag, and a value or a length
-_MIN_OPERATION_PARTS = 3  # the operation, its request and a key
+_MIN_OPERATION_PARTS = 3  # the operation, its request and a key; most compares have as many
 
 QUEUED_CALL_BYTES = 4096
 """Memory that a queued call uses in addition to its request."""
@@ -104,9 +104,9 @@ class _TxnOutline:
 
 
 def is_long_txn(cls: type, data: bytes) -> bool:
-    """Return whether a request in protobuf is a txn with too many operations for ``decode_small``.
+    """Return whether a request in protobuf is a txn that is too long to try with ``decode_small``.
 
-    That function would find out too, but nine times as slowly.
+    Counting its operations is much cheaper than a trial. A txn with this many is queued by its cost anyway.
     """
     if cls is not TxnRequest or type(data) is not bytes:
         return False

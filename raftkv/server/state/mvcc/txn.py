@@ -29,6 +29,7 @@ from raftkv.schema.kv import (
     TxnRequest,
     TxnResponse,
 )
+from raftkv.server.state.mvcc import validate
 from raftkv.server.state.mvcc.bounds import BoundsSet, bounds
 from raftkv.server.state.mvcc.range import RangeScan
 from raftkv.server.state.mvcc.slicing import SLICE_KEYS, Sliced
@@ -98,6 +99,7 @@ class TxnPlan:
 
     def run(self, writer: WriteTxn) -> Sliced[TxnResponse]:
         """Run the path's operations. A response that is not awaited omits their replies."""
+        slice_operations = min(writer.slice_keys, validate.MAX_TXN_OPS)  # each costs more than a key
         replies = []
         for count, op in enumerate(self.path, 1):
             if op.request_range is not None:
@@ -107,7 +109,7 @@ class TxnPlan:
             elif op.request_delete_range is not None:
                 deleted = yield from writer.delete_range(op.request_delete_range)
                 replies.append(ResponseOp(response_delete_range=deleted))
-            if count % writer.slice_keys == 0:
+            if count % slice_operations == 0:
                 yield
         if not writer.is_awaited:
             replies = []
@@ -116,7 +118,10 @@ class TxnPlan:
         return TxnResponse(ResponseHeader(revision=writer.revision), self.succeeded, replies)
 
     def nest(self, replies: Iterator[ResponseOp], empty_header: ResponseHeader) -> list[ResponseOp]:
-        """Group the replies to the path by txn. As in etcd, a nested txn's reply has an empty header."""
+        """Take a reply for each operation of ``path``, and return one for each of ``operations``.
+
+        As in etcd, a nested txn's reply has an empty header.
+        """
         grouped, nested = [], iter(self.nested)
         for op in self.operations:
             if op.request_txn is None:

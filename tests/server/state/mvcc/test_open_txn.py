@@ -1,10 +1,14 @@
 """A txn's ranges are read later but see the state at the txn. The model test covers this randomly too."""
 
+from itertools import pairwise
+
 import pytest
 
 from raftkv.schema.kv import CompactionRequest, PutRequest, RequestOp, TxnRequest
+from raftkv.server.state.mvcc.slicing import SLICE_KEYS
 from raftkv.server.state.mvcc.store import Store
 from raftkv.server.state.mvcc.txn import READ_OVERHEAD_KEYS, OpenTxn
+from raftkv.server.state.mvcc.validate import MAX_TXN_OPS
 from tests.server.state.requests import EVERYTHING, delete, nested, put, read, store_with
 
 pytestmark = pytest.mark.quick
@@ -73,3 +77,12 @@ def test_a_step_stays_within_its_budget(options: dict[str, int]) -> None:
         steps += 1
     txn.close()
     assert steps >= 9 * 300 // (100 + READ_OVERHEAD_KEYS)
+
+
+def test_nested_txns_pause_as_often_as_txns_of_their_own():
+    inner = [nested([put(b"%d/%d" % (group, number)) for number in range(110)]) for group in range(9)]
+    store = store_with()
+    work = store.open_txn_in_slices(TxnRequest(success=inner), SLICE_KEYS, is_awaited=False)
+    puts = [0, *(store.counts.puts for _ in work), store.counts.puts]
+    assert puts[-1] == 990
+    assert max(after - before for before, after in pairwise(puts)) <= MAX_TXN_OPS
