@@ -83,11 +83,12 @@ def test_a_library_that_only_reserves_address_space_costs_no_points(tmp_path):
 def test_learn_check_lets_a_library_take_long_to_load(tmp_path, monkeypatch):
     monkeypatch.setattr("raftkv.classroom.answer.MAX_CALL_CPU_SECONDS", 0.02)
     monkeypatch.setattr("raftkv.classroom.answer.MAX_LOAD_SECONDS", 60)
-    computes = "import time\nend = time.process_time() + 0.2\nwhile time.process_time() < end:\n    pass\n"
-    (tmp_path / "slow_library.py").write_text(computes)
+    computes = "from time import process_time as now\nend = now() + {}\nwhile now() < end: sum(range(9999))\n"
+    (tmp_path / "slow_library.py").write_text(computes.format(0.3))
     monkeypatch.syspath_prepend(tmp_path)
     assert not isinstance(load(Path("ex02_vote.py"), "import slow_library"), Card)
-    assert isinstance(load(Path("ex02_vote.py"), computes), Card)
+    # The answer's own loop is interrupted long before it ends, and before the wall-clock limit.
+    assert isinstance(load(Path("ex02_vote.py"), computes.format(5)), Card)
 
 
 def test_a_grader_without_seccomp_says_so(tmp_path, monkeypatch, capsys):
