@@ -29,7 +29,7 @@ PROCESSES = (
 )
 """Suites whose tests run clusters of real processes. At most every second worker runs these.
 
-``page`` takes as long as all others together, so it has one of those workers. They take the rest in turn.
+``page`` takes longest, so it has one of those workers to itself. The other suites take the rest in turn.
 """
 
 SPARE_WORKERS = 2
