@@ -7,8 +7,9 @@ import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from random import Random
+from types import SimpleNamespace
 from typing import Any
-from unittest.mock import ANY
+from unittest.mock import ANY, patch
 
 import pytest
 
@@ -454,7 +455,11 @@ def test_delayed_chunk_does_not_busy_loop_on_a_coarse_clock() -> None:
         link.add(Impairment(delay=delay))
         pipe = Counted(link, lambda: None)
         pipe.write_to(sink)
-        pipe.feed(b"x")
+        loop = asyncio.get_running_loop()
+        now = loop.time()
+        # Stop the pipe's clock. On a busy machine, the chunk could be due before ``feed`` sets a timer.
+        with patch.object(pipe, "_loop", SimpleNamespace(time=lambda: now, call_at=loop.call_at)):
+            pipe.feed(b"x")
         await until(lambda: sink.got == [b"x"])
         return pipe.flushes
 
