@@ -114,6 +114,19 @@ def _nothing() -> None:
     """Stand in for a cancelled callback."""
 
 
+class NumberedTask[T](asyncio.Task[T]):
+    """A task whose hash is its ``number`` on its loop, instead of its address.
+
+    A set of tasks then has the same order in every run. A ``TaskGroup`` cancels its tasks in that order.
+    """
+
+    __slots__ = ("number",)
+    number: int
+
+    def __hash__(self) -> int:
+        return self.number
+
+
 class SimLoop(asyncio.BaseEventLoop):
     """Runs ready callbacks in order, and jumps to the next timer when there are none."""
 
@@ -123,6 +136,7 @@ class SimLoop(asyncio.BaseEventLoop):
         self._same_instant = 0  # rounds of callbacks since time last advanced
         self._timers: list[tuple[float, int, Handle]] = []  # a heap, by time and then by order of setting
         self._timers_set = 0
+        self._tasks_created = 0
         self._random: Random | None = None  # set while steps take time
         self._fast_steps = 0  # until the next one that does
         self.world = copy_context()  # the context of callbacks that belong to no member
@@ -211,7 +225,9 @@ class SimLoop(asyncio.BaseEventLoop):
 
         ``eager_start`` is ignored, because a task must be registered before its first step.
         """
-        task = asyncio.Task(coro, loop=self, name=name, context=context)
+        task = NumberedTask(coro, loop=self, name=name, context=context)
+        task.number = self._tasks_created
+        self._tasks_created += 1
         owner = OWNER.get() if context is None else context.get(OWNER)
         if owner is not None:
             owner.tasks[task] = None

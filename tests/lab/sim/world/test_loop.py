@@ -44,6 +44,28 @@ def test_time_advances_only_when_no_callback_is_ready(loop: SimLoop) -> None:
     assert seen == [0.0, 86_400.0]
 
 
+def test_a_task_group_cancels_its_tasks_in_the_same_order_in_every_run() -> None:
+    """A group keeps its tasks in a set, whose order would otherwise depend on their addresses."""
+    tasks: list[asyncio.Task[None]] = []  # while they are alive, those of the next run get other addresses
+
+    async def wait(number: int, cancelled: list[int]) -> None:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            cancelled.append(number)
+
+    async def run() -> list[int]:
+        cancelled: list[int] = []
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(1), asyncio.TaskGroup() as group:
+                tasks.extend(group.create_task(wait(number, cancelled)) for number in range(50))
+        return cancelled
+
+    first, *others = (asyncio.run(run(), loop_factory=SimLoop) for _ in range(5))
+    assert sorted(first) == list(range(50))
+    assert others == [first] * 4
+
+
 def test_callbacks_run_in_order_and_equal_timers_in_creation_order(loop: SimLoop) -> None:
     seen: list[str] = []
     loop.call_later(2, seen.append, "later")
