@@ -262,6 +262,14 @@ def test_a_second_restore_is_loaded_although_peers_of_the_first_still_run():
     assert operator.seen["restore over an import"] == 3
 
 
+def test_a_restored_cluster_does_not_record_a_leftover_members_directory():
+    """Three restored members are a majority. They elect a leader while d still runs its old directory."""
+    restore = "restore_host_by_host raftkv same"
+    operator = OrdinaryOperator(CURRENT, CURRENT, "abcd")
+    play(operator, f"run_only abcd, back_up, {restore}, {restore}")
+    assert operator.seen["routine: restore host by host, same token"] == 2
+
+
 def test_a_second_restore_is_loaded_before_an_unprotected_leader_sends_its_log(release_0_3):
     """The founder c never runs."""
     script = "run_only ab, back_up, restore 0 abc ab etcdutl, run_only ab, restore 0 abc ba etcdutl"

@@ -143,6 +143,8 @@ class PeerGate:
         A newcomer is named once it has the log up to the latest membership change. Until then its first start
         can be repeated on an empty directory.
         """
+        if self._reason_to_stop:
+            return 0  # the peer that stops this member may be left over from an earlier cluster with this id
         if self._rule.named(member) or not self._rule.may_name() or member in self._restarted:
             return 0  # after a restart, the leader's matchIndex may be that of another directory
         if member == self._member_id:
