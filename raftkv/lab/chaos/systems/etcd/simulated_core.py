@@ -25,7 +25,7 @@ from raftkv.lab.workloads.port import Finding
 from raftkv.platform import console
 
 SEEDS = 10
-"""The simulator's seeds for each seed of a chaos run. They take about three seconds."""
+"""The simulator's seeds for each seed of a chaos run."""
 
 
 def simulate_core(core: str, record: Record) -> None:
